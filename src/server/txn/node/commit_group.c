@@ -8,9 +8,13 @@
  * (gb_commit_group_inherit). When the commands have run, gb_commit_group_add checks that the
  * request and the cluster's storage quota can take the attempt, and enters its keys in the table.
  *
- * A transaction that is too large to share a request is repeated in a group of its own. If its
- * values are also too long for one request, it is *long*: it runs on a second thread, and its
- * longest value, the `long_put`, is uploaded in several requests. committer.h has the whole method.
+ * A request is *large* if it exceeds 4,096 keys or 4 MiB. A transaction that would make a shared
+ * request large is repeated in a group of its own. If it exceeds the 4 MiB by itself, it is *long*:
+ * it runs on a second thread, and its longest value, the `long_put`, is uploaded in several
+ * requests. Either way, all its writes must become visible with one *entry* of the Raft log.
+ *
+ * The names gb_node_parts_* and `has_parts` refer to the hidden objects in which a large collection
+ * keeps its data (node_parts.h). committer.h has the whole method.
  */
 #include <string.h>
 
@@ -22,6 +26,8 @@
 /* The bytes that the last part of an uploaded value takes in a log entry, besides its data. */
 #define PART_EFFECT_BYTES 16u
 
+/* Returns the link in the hash table that points to the key, or the NULL link that ends its
+ * chain. */
 static struct gb_txn_key **find_link(struct gb_commit_group *group, struct goblin_slice name,
                                      uint64_t hash)
 {
@@ -98,12 +104,16 @@ static void load_values(const struct gb_commit_group *group, struct gb_txn *txn)
     }
 }
 
+/* Ends the attempt, so that it is repeated in a group of its own. GB_TXN_NEEDS_WORKER queues a
+ * transaction again at once. Returns false. */
 bool gb_commit_group_leave(struct gb_txn *txn)
 {
     txn->node.group_size_max = 1;
     return gb_txn_stop(txn, GB_TXN_NEEDS_WORKER);
 }
 
+/* Returns true if the attempt runs on the thread for long transactions. Otherwise it ends the
+ * attempt, so that the repeat runs there. */
 bool gb_commit_group_require_long(struct gb_txn *txn)
 {
     if (txn->node.is_long || !gb_txn_is_running(txn)) {
@@ -145,7 +155,8 @@ static uint64_t bytes_in_entry(const struct gb_commit_group *group, const struct
     return key->value.len > GB_KV_BYTES_MAX ? PART_EFFECT_BYTES + key->value.len : key->value.len;
 }
 
-/* Fails the attempt unless one entry of the log can make all its writes visible. */
+/* Fails the attempt unless one entry of the log can make all its writes visible. The limit is lower
+ * while a member of the cluster runs an earlier release. */
 static bool check_entry(const struct gb_commit_group *group, struct gb_txn *txn)
 {
     struct gb_kv_status status;
@@ -235,11 +246,15 @@ static bool prepare_transaction(struct gb_commit_group *group, struct gb_txn *tx
     return true;
 }
 
+/* Adds an attempt whose commands have run to the group, or ends the attempt if it cannot join.
+ * Returns whether further transactions may follow in this group, not whether this one has
+ * joined. */
 bool gb_commit_group_add(struct gb_commit_group *group, struct gb_txn *txn)
 {
     GB_ASSERT(group->long_put == NULL);
     if (txn->attempt.replaced_pins > 0) {
-        gb_txn_stop(txn, GB_TXN_NEEDS_WORKER); /* see gb_txn_must_copy */
+        /* Its reply refers to a stored value that it replaces. The repeat copies that value. */
+        gb_txn_stop(txn, GB_TXN_NEEDS_WORKER);
     }
     gb_node_parts_drop(txn);
     if (!gb_txn_check_epoch(txn)) {

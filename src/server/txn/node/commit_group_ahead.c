@@ -1,7 +1,8 @@
 /*
- * Lets a slow transaction commit on a cluster node although the keys that it reads keep expiring.
- * The leader commits transactions in groups, each as one request with a condition on every key that
- * was read, and repeats them after a failed condition (committer.h).
+ * Lets a slow Redis transaction commit on a cluster node although the keys that it reads keep
+ * expiring. The leader commits transactions in *groups*, each as one request with the condition
+ * that every key which was read is unchanged. If a condition fails, the transactions run again, in
+ * a new *attempt* (committer.h).
  *
  * Problem: A key that expires between its read and the commit fails its condition. When a script
  * reads 100,000 cache entries, some key does so during every attempt. The expiry cannot be ignored,
@@ -16,6 +17,9 @@
  * For example, an attempt of 300 ms has failed at 12:00:00. The next one does not see the keys that
  * expire by 12:00:00.600, and commits at exactly that time.
  *
+ * Moments are readings of the node's monotonic clock, `steady_ms`. Expiries refer to its wall
+ * clock, `now_ms`.
+ *
  * Invariants: The request has the usual conditions, so a wrong prediction can only cause another
  * repeat. No reply leaves before the moment that it describes.
  */
@@ -26,6 +30,8 @@
 
 #define AHEAD_MAX_MS (GB_TXN_TIMEOUT_MS / 2)
 
+/* After a conflict, makes the next attempt run ahead if a key that this one has read has
+ * expired. */
 void gb_commit_group_plan_ahead(const struct gb_commit_group *group, struct gb_txn *txn)
 {
     const struct gb_replica replica = gb_txn_replica(txn);
@@ -39,6 +45,7 @@ void gb_commit_group_plan_ahead(const struct gb_commit_group *group, struct gb_t
     }
 }
 
+/* Returns whether a group that runs ahead must treat an object as expired already. */
 bool gb_commit_group_hides(const struct gb_commit_group *group, const struct goblin_info *info)
 {
     /* A large collection, which has parts in further objects, stays visible. A new collection under
@@ -48,6 +55,7 @@ bool gb_commit_group_hides(const struct gb_commit_group *group, const struct gob
            gb_parts_slots(info->marks, info->flags) == 0;
 }
 
+/* Sleeps until the group's moment. Returns at once if the group does not run ahead. */
 void gb_commit_group_await_moment(const struct gb_commit_group *group, const struct gb_txn *txn)
 {
     while (group->moment_ms != 0) {

@@ -1,18 +1,23 @@
 /*
  * Key locks between the two threads that commit Redis transactions at a cluster's leader. Each
  * thread runs one *group* of transactions at a time: ordinary *short* groups on one thread, and
- * *long* groups, which upload much data, on the other. A group locks a key by writing its own
- * number into the slot of the key's hash, and the lock lasts as long as that number is in
- * `running`. A long group waits for a lock, whereas a short transaction leaves its group and is
- * repeated later. commit_group_locks.h gives the reasons and the invariants.
+ * *long* groups, which upload much data, on the other. Without locks, short groups would keep
+ * changing a busy key during an upload, and the long group would have to start over each time.
+ *
+ * A group locks a key by writing its own number into a table, in the *slot* that the key's hash
+ * selects. The lock lasts as long as that number is in `running`, so the end of a group releases
+ * all its locks at once. A long group overwrites a locked slot, and waits for the short group that
+ * had it. A short transaction never waits here: it leaves its group, and is repeated after the long
+ * one. commit_group_locks.h gives the invariants.
  */
 #include "server/txn/node/commit_group_locks.h"
 
 #include "base/assert.h"
 #include "server/txn/node/committer.h"
 
-/* A short transaction that lists the store's keys locks this hash, and so does a long one for its
- * commit. The keys therefore do not change during the listing. */
+/* A *walk* goes through all keys of the store, as KEYS does. A short transaction that walks locks
+ * this hash, and so does a long one for its commit. A long group therefore cannot commit during the
+ * walk. */
 #define WALK_HASH 0u
 
 void gb_commit_group_locks_init(struct gb_commit_group_locks *locks)
@@ -93,6 +98,7 @@ bool gb_commit_group_lock_key(struct gb_txn *txn, uint64_t hash)
     return gb_txn_is_running(txn);
 }
 
+/* Locks for a walk. A long transaction locks all slots at once, by setting `long_has_all`. */
 bool gb_commit_group_lock_walk(struct gb_txn *txn)
 {
     if (!txn->node.is_long) {

@@ -38,8 +38,8 @@ struct gb_commit_group_locks {
     /* The number of each thread's current group; 0: none. */
     _Atomic uint16_t running[GB_COMMIT_GROUP_KINDS];
     uint16_t last[GB_COMMIT_GROUP_KINDS]; /* each thread's latest number; private to it */
-    _Atomic bool long_has_all;
-    pthread_mutex_t lock; /* for `short_ended`; a leaf lock */
+    _Atomic bool long_has_all; /* the long group walks, so every slot counts as locked by it */
+    pthread_mutex_t lock;      /* for `short_ended`; a leaf lock */
     pthread_cond_t short_ended;
     _Atomic uint16_t slots[GB_COMMIT_GROUP_LOCK_SLOTS];
 };
@@ -52,8 +52,9 @@ void gb_commit_group_locks_begin(struct gb_commit_group_locks *locks,
                                  enum gb_commit_group_kind kind);
 void gb_commit_group_locks_end(struct gb_commit_group_locks *locks, enum gb_commit_group_kind kind);
 
-/* These take a lock for the transaction's group. A short transaction that has to wait ends its
- * attempt, and gets an `awaited_group`. They return gb_txn_is_running. */
+/* These take a lock for the transaction's group. A short transaction that meets a lock is stopped,
+ * to be run again later, and its `awaited_group` is set to the long group's number. They return
+ * whether the transaction may continue. */
 bool gb_commit_group_lock_key(struct gb_txn *txn, uint64_t hash);
 bool gb_commit_group_lock_walk(struct gb_txn *txn);
 /* Call before a long transaction commits. Waits for a short group that is walking the store. */

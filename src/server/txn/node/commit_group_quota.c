@@ -7,8 +7,11 @@
  * being repeated in halves, a crowd of refused clients would delay all others by a commit each.
  *
  * Method: Near the quota, a transaction's growth is computed as the leader will compute it, from
- * the keys as the earlier transactions of the group have left them. The leader still has the last
- * word, because other protocols write meanwhile.
+ * the keys as the earlier transactions of the group have left them. The leader still checks the
+ * request, because other protocols write meanwhile.
+ *
+ * For example, the quota has space for one more key, and three transactions each add one. The first
+ * joins the group, and the other two fail with -ENOSPC without a request to the cluster.
  *
  * A large collection keeps its data in further objects, its *parts*. A part that replaces at least
  * as much data may exceed the quota by a *reserve*, so that a full cluster can still shrink a
@@ -41,6 +44,7 @@ static const struct goblin_info *find_before(struct gb_commit_group *group,
     return goblin_stat(txn->loop->store, gb_txn_name(key), info) == GOBLIN_OK ? info : NULL;
 }
 
+/* Adds to `use` the growth from replacing the object `before` by `after`. NULL means no object. */
 static void count_change(struct gb_quota_use *use, const struct gb_txn_key *key,
                          const struct goblin_info *before, const struct goblin_info *after)
 {
@@ -75,11 +79,13 @@ static void count_earlier_transactions(struct gb_commit_group *group, struct gob
     group->quota.is_counted = true;
 }
 
+/* Returns how much of the quota is still free, which can be negative. */
 static struct gb_quota_use read_left(const struct gb_txn *txn)
 {
     return txn->loop->backend->ops->replicated->quota_left(txn->loop->backend);
 }
 
+/* Returns by how much a part that replaces others may exceed the quota. */
 static struct gb_quota_use read_reserve(const struct gb_txn *txn)
 {
     struct gb_kv_status status;
@@ -90,6 +96,8 @@ static struct gb_quota_use read_reserve(const struct gb_txn *txn)
     return gb_kv_quota_reserve(quota, status.max_value_bytes);
 }
 
+/* A cheap test without lookups, which overestimates the growth of a group of that size. If it
+ * returns false, the group surely fits. */
 bool gb_commit_group_is_near_quota(const struct gb_commit_group *group, const struct gb_txn *txn,
                                    struct gb_commit_group_size size)
 {
@@ -99,6 +107,8 @@ bool gb_commit_group_is_near_quota(const struct gb_commit_group *group, const st
            (int64_t)(2 * size.bytes + size.keys * OBJECT_BYTES_MAX) > left.bytes;
 }
 
+/* Returns whether the quota can take a new part under `key`, together with the transaction's other
+ * parts that are still in memory. */
 bool gb_commit_group_admits_part(const struct gb_txn *txn, const struct gb_txn_key *key,
                                  const struct gb_txn_new_part *part)
 {
@@ -119,6 +129,8 @@ bool gb_commit_group_admits_part(const struct gb_txn *txn, const struct gb_txn_k
     return false;
 }
 
+/* Stops a transaction that the quota cannot take after the group's earlier ones, and then returns
+ * false. `own` is the growth of this transaction, and `sum` that of the group with it. */
 bool gb_commit_group_check_quota(struct gb_commit_group *group, struct gb_txn *txn)
 {
     struct gb_backend *backend = txn->loop->backend;

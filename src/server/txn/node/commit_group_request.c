@@ -3,10 +3,16 @@
  * (committer.h), into one request to the cluster, and sends it. The request has a condition for
  * each key that was read from the store, and an operation for the last write of each key.
  *
- * A large request is handed to the node one *fragment* at a time, through a callback, so that it
- * needs no array of all its keys. One value that is too long for a request, the group's `long_put`,
- * is uploaded in parts: all but its last part are logged first. The last part is the first fragment
- * of the request, so the value becomes visible with the other writes, or not at all.
+ * A large request is handed to the node one *fragment*, of up to 4,096 keys, at a time. The node
+ * asks for each through a callback, so that no array of all keys is needed.
+ *
+ * One value that is too long for a request, the group's `long_put`, is uploaded in *parts* of 512
+ * KiB. All but its last part are sent first, in requests that make nothing visible. The last part
+ * is the first fragment of the group's request, so the value becomes visible with the other writes,
+ * or not at all.
+ *
+ * The result GOBLIN_CHANGED means that nothing was written, and that the transactions must be
+ * repeated. A failed condition gives that result, and so does a step of the clock during the group.
  */
 #include <stdlib.h>
 
@@ -42,6 +48,7 @@ uint64_t gb_commit_group_request_bytes(const struct gb_commit_group *group,
 
 /* ---- conditions and operations -------------------------------------------------------------- */
 
+/* Returns whether the key's write leaves the expiry as it was read from the store. */
 static bool keeps_expiry(const struct gb_txn_key *key)
 {
     return key->seen == GB_TXN_PRESENT && key->object.expires_ms == key->info.expires_ms;
@@ -57,6 +64,7 @@ static int64_t ttl_of(const struct gb_txn_key *key, int64_t now_ms)
     return (int64_t)gb_min((uint64_t)(expires_ms - now_ms), GB_KV_LONG_TTL_MS_MAX);
 }
 
+/* Returns the operation for a key's pending write: a delete, a put, or a change of its expiry. */
 static struct gb_kv_op describe_write(const struct gb_txn_key *key, int64_t now_ms)
 {
     struct gb_kv_op op = {.kind = GB_KV_DELETE, .key = gb_txn_name(key)};
@@ -160,6 +168,8 @@ static bool add_item(const struct fragments *fragments, struct gb_kv_request *fr
     return true;
 }
 
+/* The node's callback. Fills `fragment` with as many conditions and operations as fit, and clears
+ * its `next_fragment` after the last. */
 static void next_fragment(struct gb_kv_request *fragment)
 {
     struct fragments *fragments = fragment->fragments;
@@ -205,8 +215,9 @@ static int send_part(struct gb_txn *txn, const struct gb_kv_part *part, const st
     return rc == GB_KV_EUNKNOWN ? -EAGAIN : rc;
 }
 
-/* Ends an upload without a write, so that the leader can admit the next one at once. Its last part
- * has a condition that must fail, because no object has version 0. Returns GOBLIN_CHANGED. */
+/* Ends an upload without a write, so that the leader can admit the next one at once. It sends the
+ * last part with the condition that the object has version 0, which no object has. Returns
+ * GOBLIN_CHANGED. */
 static int cancel_upload(const struct gb_commit_group *group, struct gb_txn *txn,
                          const struct gb_kv_part *last, const void *last_bytes)
 {
@@ -218,7 +229,9 @@ static int cancel_upload(const struct gb_commit_group *group, struct gb_txn *txn
     return GOBLIN_CHANGED;
 }
 
-/* Sends the group's request. If it has a long value, `last` has the last part of that. */
+/* Sends the group's request, and returns its status. If the group has a long value, `last` and
+ * `last_bytes` describe the last part of that value; otherwise they are NULL. A group that was run
+ * as of a future moment first waits for that moment (commit_group_ahead.c). */
 static int send_request(struct gb_commit_group *group, struct gb_txn *txn,
                         const struct gb_kv_part *last, const void *last_bytes)
 {

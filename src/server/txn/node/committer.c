@@ -3,9 +3,13 @@
  *
  * A thread takes transactions from its queue and runs them one after another, each on top of the
  * pending writes of the earlier ones. It then sends this *commit group* to the cluster as one
- * conditional request, and returns every transaction to its event loop, to be answered or repeated.
+ * request, on the condition that the keys which were read are unchanged. A failed condition is a
+ * *conflict*. Finally it returns every transaction to its event loop, to be answered or repeated in
+ * a new *attempt*.
+ *
  * One thread serves ordinary, *short* transactions. The other serves *long* ones, which upload much
- * data, one at a time.
+ * data, one at a time. A short transaction that needs a key of the running long one is *blocked*
+ * until that has ended.
  *
  * Two measures keep a transaction from failing again and again. The keys that caused its conflicts
  * are *contended*, and during its next group the leader *holds* (delays) the writes of other
@@ -43,9 +47,9 @@ struct runner {
 };
 
 struct gb_committer {
-    pthread_mutex_t lock;     /* guards the next three transactions; a leaf lock */
+    pthread_mutex_t lock;     /* guards the next three members; a leaf lock */
     struct txn_queue blocked; /* short transactions that need a key of the long group */
-    uint64_t unblocked_for;   /* `begun` of the short group that runs those last unblocked */
+    uint64_t unblocked_for;   /* the value of `begun` for the short group that runs them next */
     bool is_ending;
     struct runner runners[GB_COMMIT_GROUP_KINDS];
     struct gb_commit_group_locks locks;
@@ -125,6 +129,7 @@ static void unblock(struct gb_committer *committer)
 
 /* ---- conflicts with other protocols --------------------------------------------------------- */
 
+/* Returns whether the store's object now differs from the one that the transaction has read. */
 static bool has_changed(struct gb_txn *txn, const struct gb_txn_key *key)
 {
     struct goblin_info info;
@@ -256,7 +261,9 @@ static bool run_transaction(struct gb_commit_group *group, struct gb_txn *txn)
 }
 
 /* Decides from the status of the group's request whether one of its transactions has committed, has
- * failed or will be repeated. */
+ * failed or will be repeated. A conflict (GOBLIN_CHANGED) repeats it, and so does a full quota
+ * (-ENOSPC) that another transaction may have caused. After a full quota, or if this was already a
+ * repeat (`deadline_ms` is set), its next group is half as large, to isolate the cause. */
 static void apply_group_status(const struct gb_commit_group *group, struct gb_txn *txn, int status)
 {
     const bool is_shared = group->txn_count > 1 || txn->joined.count > 0;

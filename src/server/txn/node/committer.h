@@ -25,6 +25,10 @@
  * group of its own, while the first thread continues with the transactions that use other keys
  * (commit_group_locks.h).
  *
+ * A transaction whose keys keep expiring before its commit is repeated *ahead* of the clock: as of
+ * a *moment* in the near future, at which it then commits (commit_group_ahead.c). The *parts* of a
+ * large collection are the hidden objects that hold its data (node_parts.h).
+ *
  * Invariants: No transaction ends before its group. A thread's next group begins only after the
  * node has applied the previous one, and the two threads use different keys, so Redis clients cause
  * no conflicts among themselves. A hold ends with its group, and only progress depends on it, not
@@ -61,10 +65,10 @@ struct gb_commit_group {
     struct gb_replica start; /* the group's clock continues from here, whatever steps follow */
     int64_t moment_ms;       /* steady time for which it runs ahead (commit_group_ahead.c), or 0 */
     unsigned txn_count;      /* the transactions whose keys are in the buckets */
-    bool has_wall_time;      /* of any transaction's attempt */
+    bool has_wall_time;      /* some transaction has used an absolute time, as EXPIREAT does */
     bool has_writes;
-    bool has_parts; /* some key is that of a part */
-    struct gb_commit_group_locks *locks;
+    bool has_parts;                      /* some key is that of a part */
+    struct gb_commit_group_locks *locks; /* shared with the other thread */
     /* Each key as its last transaction has left it. A transaction with many keys brings a larger
      * table. */
     struct gb_txn_key **buckets;

@@ -1,9 +1,13 @@
 /*
- * Lets a worker or committer thread send a request to the cluster and wait for the result. Only an
- * event loop may call the replicated backend, the server's asynchronous interface to its cluster
- * node. So the thread posts each call to a loop, and sleeps on a semaphore until the loop reports
- * the result. A long put is a series of such calls: one to begin a stream, one for each buffer
- * (*window*) of data, and one to commit or abort. node_calls.h says which threads may do this.
+ * Lets a thread that runs a Redis transaction send a request to the cluster and wait for the
+ * result. Only an event loop may call the replicated backend, the server's asynchronous interface
+ * to its cluster node. So the thread posts each call to a loop, and sleeps on a semaphore until the
+ * loop reports the result. An event loop must not call these functions, because it would wait for
+ * itself.
+ *
+ * A long put is a series of such calls: one to begin a stream, one for each buffer (*window*) of
+ * data, and one to commit or abort. The stream needs the server's worker threads, so a put must not
+ * run on one of those either.
  */
 #include "server/txn/node/node_calls.h"
 
@@ -110,6 +114,7 @@ static void abort_stream(struct gb_post *post)
     gb_backend_stream_abort(&upload_of(post)->stream);
 }
 
+/* Sends the bytes in the window to the stream, and empties the window. */
 static int flush_window(struct loop_call_upload *upload)
 {
     int rc = 0;
@@ -120,6 +125,8 @@ static int flush_window(struct loop_call_upload *upload)
     return rc;
 }
 
+/* The callback through which `fill` delivers the value. It sends the window whenever that is
+ * full. */
 static int write_to_window(void *arg, const void *data, size_t len)
 {
     struct loop_call_upload *upload = arg;
@@ -136,6 +143,8 @@ static int write_to_window(void *arg, const void *data, size_t len)
     return rc;
 }
 
+/* Stores the value that put->fill produces. Returns the result of the put, the error of `fill`, or
+ * -ECANCELED if the transaction has stopped or cannot get memory for the window. */
 int gb_node_put(struct gb_txn *txn, struct gb_node_put *put)
 {
     struct loop_call_upload upload = {.call.loop = txn->loop,

@@ -19,13 +19,14 @@ struct gb_node_put {
     struct goblin_slice key;
     uint64_t size;
     struct goblin_put_options options;
-    unsigned keeps; /* as in struct gb_change */
+    unsigned keeps; /* further flags for the backend, such as GB_BACKEND_USE_RESERVE */
     int (*fill)(void *arg, const struct gb_txn_sink *sink);
     void *arg;
     uint64_t version; /* is set after a success */
 };
 
-/* Returns the result of the put, or the error of `fill`. May end the attempt for lack of memory. */
+/* Streams the value to the cluster. Returns the result of the put, or the error of `fill`. If there
+ * is no memory for its buffer, it stops the transaction and returns -ECANCELED. */
 int gb_node_put(struct gb_txn *txn, struct gb_node_put *put);
 
 #endif

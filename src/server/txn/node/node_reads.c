@@ -2,11 +2,17 @@
  * Gives a read-only Redis transaction on a cluster node a consistent view, while the node keeps
  * applying entries of the Raft log to its store.
  *
- * Each *attempt* to run the transaction has three steps. It waits for a *fence*, after which the
- * local store has every acknowledged write. It runs its commands, the *body*. Then it is *checked*:
- * either the node confirms that each key that was read is unchanged, or the index of the last
- * applied entry must still be the same. After a conflict, the next attempt *pauses* the applying of
- * entries, or at the leader runs among the writers in a *commit group* (committer.h).
+ * Each *attempt* to run the transaction has three steps:
+ * - It waits for a *fence*, after which the local store has every acknowledged write.
+ * - It runs its commands, the *body*.
+ * - It is *checked*, unless it reads only one key. The node confirms, between two entries, that
+ *   each key that was read is unchanged. If the attempt has read too many keys for that, or has
+ *   gone through the whole store, the index of the last applied entry must still be the same
+ *   instead.
+ *
+ * For example, MGET reads a before an entry that writes both a and b, and reads b after it. The
+ * check finds that a has changed, which is a *conflict*. The next attempt then *pauses* the
+ * applying of entries, or at the leader runs among the writers in a *commit group* (committer.h).
  *
  * Reads of the store are valid only while the node's *epoch* stays the same and is not 0. It
  * changes when the node loses its data, which fails the attempt. node_reads.h has the method in
@@ -25,7 +31,9 @@ static const struct gb_replicated_ops *ops_of(const struct gb_txn *txn)
 
 /* ---- pauses --------------------------------------------------------------------------------- */
 
-/* Sends a request without operations, which the node serves between two entries. */
+/* Sends a request without operations, which the node serves between two entries, and waits for it.
+ * Returns false if the attempt has ended. After -EBUSY it is repeated a little later
+ * (GB_TXN_NEEDS_PAUSE, which has nothing to do with a pause of the log). */
 static bool call_node(struct gb_txn *txn, struct gb_kv_request request)
 {
     const int rc = gb_node_transact(txn->loop, &request);
@@ -58,13 +66,15 @@ static bool pause_log(struct gb_txn *txn)
 
 /* ---- the body ------------------------------------------------------------------------------- */
 
+/* Precedes every read, and acts only before the attempt's first: it requires the fence, starts any
+ * pause, and notes the epoch and the log's index. Returns false if the attempt has ended. */
 bool gb_node_reads_begin(struct gb_txn *txn)
 {
     if (txn->attempt.epoch != 0 || !gb_txn_is_running(txn)) {
         return gb_txn_is_running(txn);
     }
-    /* Both are positions in the client's input: a fence covers the commands that had arrived before
-     * it. */
+    /* `fenced` and `own_end` are positions in the client's input. A fence covers all commands that
+     * had arrived before it, so the reads of a pipeline share one. */
     if (txn->node.group == NULL && txn->node.fenced < txn->node.own_end) {
         return gb_txn_stop(txn, GB_TXN_NEEDS_FENCE);
     }
@@ -89,6 +99,8 @@ static void check_index(struct gb_txn *txn)
     }
 }
 
+/* Frees the attempt's keys once they are too many for a check. Only the index can validate it
+ * then. */
 void gb_node_reads_trim(struct gb_txn *txn)
 {
     if (gb_txn_is_running(txn) && txn->attempt.key_count > GB_KV_ITEMS_MAX) {
@@ -111,6 +123,7 @@ bool gb_txn_check_epoch(struct gb_txn *txn)
 
 /* ---- fences --------------------------------------------------------------------------------- */
 
+/* After a successful fence, the status GB_TXN_NEEDS_WORKER just starts the next attempt. */
 static void end_fence(struct gb_txn *txn, int result)
 {
     GB_ASSERT(txn->node.received >= txn->node.own_end);
@@ -125,6 +138,7 @@ static void on_fenced(struct gb_fence *fence, int result)
     gb_txn_conclude(fence->arg);
 }
 
+/* Starts a fence. Returns true if on_fenced will follow, and false if it has ended already. */
 bool gb_node_reads_await_fence(struct gb_txn *txn)
 {
     txn->node.fence = (struct gb_fence){
@@ -138,6 +152,8 @@ bool gb_node_reads_await_fence(struct gb_txn *txn)
 
 /* ---- checks --------------------------------------------------------------------------------- */
 
+/* Returns the condition that a key is still absent, or still has the version and the expiry that
+ * were read. The result points to `expiry`. */
 struct gb_kv_condition gb_txn_condition(const struct gb_txn_key *key, unsigned char expiry[8])
 {
     GB_DEV_ASSERT(key->seen != GB_TXN_UNSEEN);
@@ -193,6 +209,8 @@ static void describe_reads(struct gb_txn *txn)
     txn->node.check.request = request;
 }
 
+/* Follows the body, and ends any pause. It validates the attempt by the index at once, or prepares
+ * the request that gb_node_reads_check will send from the event loop. */
 void gb_node_reads_end(struct gb_txn *txn)
 {
     GB_ASSERT(!gb_txn_is_running(txn) || txn->attempt.write_count == 0);
@@ -234,6 +252,7 @@ static void on_checked(struct gb_transaction *check, const struct gb_kv_response
     gb_txn_conclude(check->arg);
 }
 
+/* Sends the prepared check. Returns true if on_checked will follow, and false if it has ended. */
 bool gb_node_reads_check(struct gb_txn *txn)
 {
     txn->node.check.done = on_checked;

@@ -25,15 +25,19 @@
 
 #include "server/txn/txn_internal.h"
 
-/* These are the members `begin_reads`, `commit`, `await_fence` and `check_reads` of txn_ops.h. */
+/* The steps of an attempt, which the general transaction code calls through txn_ops.h. The first
+ * precedes a read, and returns false if the attempt has ended, for example to wait for a fence. The
+ * second follows the body, and prepares the check. */
 bool gb_node_reads_begin(struct gb_txn *txn);
 void gb_node_reads_end(struct gb_txn *txn);
+/* These start the fence and the check. They return true if the result arrives later, through
+ * gb_txn_conclude, and false if txn->status has it already. Threads: the event loop. */
 bool gb_node_reads_await_fence(struct gb_txn *txn);
 bool gb_node_reads_check(struct gb_txn *txn);
 
 /* Bounds the memory for the keys of an attempt outside a commit group. */
 void gb_node_reads_trim(struct gb_txn *txn);
-/* Blocks until the store has every acknowledged write. Returns gb_txn_is_running. */
+/* Blocks until the store has every acknowledged write. Returns false if the attempt has ended. */
 bool gb_node_reads_await_store(struct gb_txn *txn);
 
 /* Returns the condition that a key is still as the attempt saw it. The result points to

@@ -12,10 +12,10 @@
 #include "server/txn/node/committer.h"
 #include "server/txn/node/node_calls.h"
 
-#define OPS_MAX     512u
-#define NAMES_BYTES (32 * GB_KIB)
-#define STEP_KEYS   20000u
-#define STOP        2 /* from `collect`: the request is full */
+#define OPS_MAX     512u          /* a request is full with this many deletes, */
+#define NAMES_BYTES (32 * GB_KIB) /* or with keys of this total length */
+#define STEP_KEYS   20000u        /* to visit in one call of goblin_iterate */
+#define STOP        2             /* from `collect`: the request is full */
 
 /* The next request. Its arrays have space beyond the limits for one more owner with all its
  * parts. */
@@ -29,6 +29,7 @@ struct deletes {
     unsigned char names[NAMES_BYTES + (size_t)(1 + GB_PARTS_SLOTS) * GOBLIN_KEY_MAX];
 };
 
+/* Adds a delete to the request, with a copy of its key. An empty key is skipped. */
 static void add_delete(struct deletes *deletes, struct goblin_slice key)
 {
     key.data = memcpy(deletes->names + deletes->names_len, key.data, key.len);
@@ -39,6 +40,8 @@ static void add_delete(struct deletes *deletes, struct goblin_slice key)
     }
 }
 
+/* Visits one object of the store. If clients can see it and the caller selects it, this adds
+ * deletes for it and for the parts that its flags list, one for each bit of `slots`. */
 static int collect(void *arg, struct goblin_slice key, const struct goblin_info *info)
 {
     struct deletes *deletes = arg;
@@ -56,6 +59,9 @@ static int collect(void *arg, struct goblin_slice key, const struct goblin_info 
     return deletes->count >= OPS_MAX || deletes->names_len >= NAMES_BYTES ? STOP : 0;
 }
 
+/* Deletes the keys for which `selects` returns true. Returns false if the transaction has failed,
+ * or must first wait or move to a worker. After the first successful request, the mode
+ * GB_TXN_IN_PIECES records that some keys are gone, so that the transaction is not repeated. */
 bool gb_node_delete_all(struct gb_txn *txn, bool (*selects)(void *arg, struct goblin_slice key),
                         void *arg)
 {

@@ -1,6 +1,11 @@
 /*
- * The table of operations (txn_ops.h) through which the general transaction code works on a node of
- * a Raft cluster. txn_ops.h and txn.h describe the operations.
+ * Isolates and commits Redis transactions on a node of a Raft cluster. The general transaction code
+ * is shared with standalone servers, and calls the functions here through the table at the end of
+ * this file (txn_ops.h).
+ *
+ * A transaction runs its commands in *attempts*, which keep their writes in memory and can be
+ * discarded and repeated. The functions that can end an attempt return whether it is still running.
+ * A *long* transaction is one that uploads much data, and has a thread of its own for that.
  *
  * Most operations here distinguish two cases. If txn->node.group is set, the transaction runs at
  * the leader in a *commit group*, on top of the pending writes of the group's earlier transactions
@@ -16,6 +21,8 @@
 
 #define JOINED_MAX 254u /* pipelined transactions in one attempt; other clients wait meanwhile */
 
+/* Precedes a write. Outside a group, the leader repeats the attempt in one, and a follower
+ * fails. */
 static bool expect_writes(struct gb_txn *txn)
 {
     if (txn->node.group != NULL) {
@@ -32,6 +39,7 @@ static bool may_write(const struct gb_txn *txn)
     return gb_txn_replica(txn).leads;
 }
 
+/* Is called between the steps of a long-running attempt, to bound its memory and its time. */
 static bool trim(struct gb_txn *txn)
 {
     if (txn->node.group == NULL) {
@@ -51,6 +59,9 @@ static bool prepare_walk_in_commit_group(struct gb_txn *txn)
     return gb_commit_group_lock_walk(txn) && gb_node_reads_await_store(txn);
 }
 
+/* Precedes a command that reads the store directly, such as KEYS in a script. The attempt's keys
+ * then no longer describe all that it has read, which `needs_index` records. Its writes stay
+ * pending. */
 static bool publish(struct gb_txn *txn)
 {
     if (!gb_node_reads_begin(txn) || txn->attempt.reads.needs_index) {
@@ -63,6 +74,8 @@ static bool publish(struct gb_txn *txn)
     return prepare_walk_in_commit_group(txn);
 }
 
+/* Precedes a command that would change the store directly, such as FLUSHALL within MULTI. A node
+ * refuses that, because all its writes must pass through the Raft log. */
 static bool write_through(struct gb_txn *txn)
 {
     if (!gb_txn_require(txn, GB_TXN_ON_WORKER)) {
@@ -71,6 +84,7 @@ static bool write_through(struct gb_txn *txn)
     return gb_txn_fail(txn, GB_TXN_ECLEAR);
 }
 
+/* Precedes the copying of a value. One that exceeds a request makes the transaction long. */
 static bool expect_value(struct gb_txn *txn, uint64_t size)
 {
     if (size <= GB_KV_BYTES_MAX) {
@@ -88,6 +102,8 @@ static int64_t read_clock_ms(const struct gb_txn *txn)
     return gb_commit_group_time_ms(txn->node.group, replica.steady_ms);
 }
 
+/* Adds a key to the attempt. In a group, the key is locked against the other thread that commits
+ * groups, and starts in the state in which the group's earlier transactions have left it. */
 static struct gb_txn_key *open_key(struct gb_txn *txn, struct goblin_slice name, uint64_t hash)
 {
     if (gb_node_reads_begin(txn) && txn->node.group != NULL) {
@@ -105,8 +121,8 @@ static bool hides(const struct gb_txn *txn, const struct goblin_info *info)
     return txn->node.group != NULL && gb_commit_group_hides(txn->node.group, info);
 }
 
-/* Looks an object up. A group that runs ahead of the clock does not see the objects that will have
- * expired by then (commit_group_ahead.c). */
+/* Looks an object up. A slow transaction may be run as of a moment in the near future, and then
+ * does not see the objects that will have expired by that moment (commit_group_ahead.c). */
 static int stat_key(struct gb_txn *txn, struct goblin_slice name, struct goblin_info *info)
 {
     const int rc = gb_backend_stat(txn->loop, name, info);

@@ -10,9 +10,14 @@
  * group's request to the cluster has a condition for each key that was read. A transaction that
  * only reads needs no entry in the log (node_reads.h).
  *
+ * For example, INCR reads 10 at version 7, and sends "if its version is 7, put 11". If the store
+ * was out of date, or a memcached client has changed the key meanwhile, the condition fails and the
+ * body runs again.
+ *
  * Invariants: Every key that a transaction has read was unchanged at one moment between its start
- * and its end, at which its writes took effect. All errors but GB_KV_EUNKNOWN mean that nothing was
- * written, unless the mode is GB_TXN_IN_PIECES.
+ * and its end, at which its writes took effect. After the error GB_KV_EUNKNOWN, the writes may or
+ * may not have been committed. All other errors mean that nothing was written, except in FLUSHDB
+ * and FLUSHALL, which delete in several requests (the mode GB_TXN_IN_PIECES).
  *
  * Threads: the thread that runs the body, unless stated.
  */
