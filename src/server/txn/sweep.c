@@ -5,9 +5,14 @@
  * of its parts.
  *
  * A timer on an event loop starts each *step*, which is a transaction (txn.h). On a worker thread
- * it walks some more of the store's index, and notes the owners that look wrong as *suspects*. It
- * then opens those keys, which isolates them from commands, checks them again, and deletes the
- * remains. sweep.h says when nothing may be removed.
+ * it continues a *walk* through the store's index, and notes the owners that look wrong as
+ * *suspects*. A suspect may be innocent, because a running command writes a part before the owner
+ * that lists it. So the step then opens those keys, which isolates them from commands, checks them
+ * again, and only then deletes the remains.
+ *
+ * Nothing is removed during the restore of a backup, which has owners and parts in any order. A
+ * store that is not a cache also begins no walk while a drive is missing, because that drive may
+ * hold the rest of a value.
  */
 #include "server/txn/sweep.h"
 
@@ -23,7 +28,7 @@
 #include "server/txn/txn_internal.h"
 #include "server/txn/txn_parts.h"
 
-#define STEP_KEYS    20000u
+#define STEP_KEYS    20000u /* that one step visits */
 #define SUSPECTS_MAX 64u
 /* After a step, the sweep rests for this many times the CPU time that the step took. */
 #define REST_FACTOR  50
@@ -50,8 +55,8 @@ struct gb_part_sweep {
         uint64_t puts;
     } seen; /* when the last walk began */
     int64_t rest_ms;
-    struct suspects suspects; /* they outlast an attempt */
-    struct gb_txns own_txns;  /* for a server without others */
+    struct suspects suspects; /* kept if the step's transaction has to be repeated */
+    struct gb_txns own_txns;  /* the shared state of transactions, if Redis is not served */
 };
 
 static bool is_cache(const struct gb_part_sweep *sweep)
@@ -59,8 +64,9 @@ static bool is_cache(const struct gb_part_sweep *sweep)
     return sweep->txn.loop->context->mode == GOBLIN_MODE_CACHE;
 }
 
-/* A program could give the flags of an owner to an ordinary object, which store mode must keep. A
- * real owner is padded to a multiple of GB_TXN_OWNER_BYTES. */
+/* Returns whether an object that looks like an incomplete owner may be deleted. A program could
+ * give an owner's flags to an ordinary object, and only a cache may lose that. So a store also
+ * requires the size of a real owner, which is padded to a multiple of GB_TXN_OWNER_BYTES. */
 static bool may_remove_owner(const struct gb_part_sweep *sweep, const struct goblin_info *info)
 {
     return is_cache(sweep) || (info->size > 0 && info->size % GB_TXN_OWNER_BYTES == 0);
@@ -78,6 +84,8 @@ static int add_suspect(struct suspects *suspects, struct goblin_slice owner, uns
     return is_full ? STOP : 0;
 }
 
+/* Visits one object of the walk. An owner becomes a suspect if it lacks a part, or if the object is
+ * a part that this owner does not list. */
 static int examine(void *arg, struct goblin_slice key, const struct goblin_info *info)
 {
     struct gb_part_sweep *sweep = arg;
@@ -114,6 +122,7 @@ static bool begin_walk(struct gb_part_sweep *sweep)
     return has_changed && (is_cache(sweep) || stats.drives_missing == 0);
 }
 
+/* Opens the suspects, checks them again, and deletes their unlisted parts and incomplete owners. */
 static void remove_unused(struct gb_part_sweep *sweep)
 {
     struct gb_txn *txn = &sweep->txn;
@@ -141,6 +150,8 @@ static void remove_unused(struct gb_part_sweep *sweep)
     }
 }
 
+/* The body of a step's transaction. It runs again from the start whenever the transaction moves to
+ * another thread or has waited for locks, and skips the walk if it has suspects already. */
 static void run_step(struct gb_txn *txn)
 {
     struct gb_part_sweep *sweep = GB_CONTAINER_OF(txn, struct gb_part_sweep, txn);
@@ -183,7 +194,7 @@ static void end_step(struct gb_txn *txn)
 {
     struct gb_part_sweep *sweep = GB_CONTAINER_OF(txn, struct gb_part_sweep, txn);
     if (sweep->suspects.count > 0) {
-        sweep->seen.objects = UINT64_MAX; /* a removal may have failed */
+        sweep->seen.objects = UINT64_MAX; /* forces another walk, as a removal may have failed */
     }
     sweep->suspects.names_len = sweep->suspects.count = 0;
     schedule(sweep);
@@ -192,7 +203,8 @@ static void end_step(struct gb_txn *txn)
 static void on_timer(struct gb_deadline *timer)
 {
     struct gb_part_sweep *sweep = GB_CONTAINER_OF(timer, struct gb_part_sweep, timer);
-    /* The loss of the last part still needs a walk, for its owner. */
+    /* A store without parts needs no walk. But if it had parts at the last walk, an owner may have
+     * lost its last one since. */
     bool is_needed = sweep->cursor != 0 || sweep->seen.parts > 0 ||
                      goblin_group_count_parts(sweep->txn.loop->store) > 0;
     if (!gb_txn_may_write(&sweep->txn)) {

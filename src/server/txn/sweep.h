@@ -24,13 +24,15 @@
 
 struct gb_part_sweep;
 
-/* Returns NULL without memory. Destroy the result after the loop has ended. */
+/* Starts the sweep on `loop`, with the transactions' shared state `txns`. Returns NULL without
+ * memory. Destroy the result after the loop has ended. */
 struct gb_part_sweep *gb_part_sweep_start(struct gb_txns *txns, struct gb_loop *loop);
 /* Call it when the loop stops. */
 void gb_part_sweep_stop(struct gb_part_sweep *sweep);
 /* Starts a sweep on a server that has no other transactions, because it does not serve Redis. This
- * sweep stops with the loop by itself. Call it after the loop's protocols have started, whose
- * positions must be the same on all loops. */
+ * sweep registers with the loop like a protocol, and so stops with the loop by itself. Call it
+ * after the real protocols have registered, because their positions must be the same on all
+ * loops. */
 struct gb_part_sweep *gb_part_sweep_start_alone(struct gb_loop *loop, const struct gb_txn_ops *ops);
 void gb_part_sweep_destroy(struct gb_part_sweep *sweep); /* takes NULL */
 

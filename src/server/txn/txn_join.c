@@ -1,9 +1,15 @@
 /*
- * Decides how many transactions of a client's pipeline are *joined*: run in one attempt and
- * committed as one batch, so that they wait for the drive or the cluster only once. An attempt is
- * one execution that can still be discarded. If a joined attempt fails, it is *split*: gb_txn_split
- * lowers `joined.total_max`, and the attempt is repeated with fewer transactions, until only the
- * cause gets the error. txn_join.h has an example.
+ * Decides how many Redis transactions of a client's pipeline are *joined*: run in one attempt and
+ * committed as one batch, so that they wait for the drive or the cluster only once. An *attempt* is
+ * one execution that keeps its writes in memory, and can still be discarded.
+ *
+ * One transaction's error must not fail the others. So if a joined attempt fails, it is *split*: it
+ * is repeated with fewer transactions, until only the cause gets the error. For example, the fourth
+ * of five scripts exceeds its memory. The first three are repeated, and commit together. The fourth
+ * then starts an attempt of its own, and fails alone.
+ *
+ * `joined.count` is the number of transactions after the first. `joined.total_max` limits the
+ * number of all transactions in the next attempt, and 0 means no limit.
  */
 #include "server/txn/txn_join.h"
 
@@ -29,6 +35,8 @@ bool gb_txn_may_join(const struct gb_txn *txn)
            !has_expired_key(txn, gb_txn_ops_of(txn)->read_clock_ms(txn));
 }
 
+/* Counts one more transaction, which the caller runs next. Returns false if the attempt has
+ * ended. */
 bool gb_txn_join(struct gb_txn *txn)
 {
     GB_ASSERT(txn->mode == GB_TXN_LOCKING &&
@@ -38,6 +46,9 @@ bool gb_txn_join(struct gb_txn *txn)
     return gb_txn_trim(txn);
 }
 
+/* Call if a commit has ended before it stored anything. Any of the joined transactions may have
+ * caused its error, so the error becomes a conflict, after which gb_txn_split halves their
+ * number. */
 void gb_txn_blame_any(struct gb_txn *txn)
 {
     if (txn->joined.count > 0 && txn->status == GB_TXN_FAILED) {
@@ -45,6 +56,8 @@ void gb_txn_blame_any(struct gb_txn *txn)
     }
 }
 
+/* If a joined attempt has ended early, chooses from its status how many transactions the repeat may
+ * have. */
 void gb_txn_split(struct gb_txn *txn)
 {
     const uint32_t total = txn->joined.count + 1;
@@ -57,7 +70,7 @@ void gb_txn_split(struct gb_txn *txn)
         txn->status = GB_TXN_NEEDS_SPLIT;
         txn->joined.total_max = total - 1;
         break;
-    case GB_TXN_NEEDS_LOCKS: /* a wait for yet further keys would take all locks */
+    case GB_TXN_NEEDS_LOCKS: /* after too many waits it would take all locks, so it stops growing */
         if (txn->lock_waits + 1 >= GB_TXN_LOCK_WAITS_MAX) {
             txn->joined.total_max = total;
         }

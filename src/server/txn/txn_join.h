@@ -3,10 +3,11 @@
  * the drive. A transaction runs its commands, the *body*, in *attempts*, which keep their writes in
  * memory and can be discarded and repeated (txn.h).
  *
- * Problem: With the durability `written` or `synced`, a batch must be durable before anything
- * builds on it (local/txn_flush.c). An application that stores cache entries with a tag reads and
- * writes the tag's set in each transaction, so each would wait for the previous one. On a cluster
- * node, every write waits for its commit group.
+ * Problem: With the durability `written` or `synced`, a batch must be on the drive before another
+ * transaction builds on it (local/txn_flush.c). Transactions in a pipeline often do that. For
+ * example, an application that caches pages under a tag adds each page to the same set, so each
+ * transaction would wait for the previous one's write. On a cluster node, every write waits for a
+ * round trip to the followers.
  *
  * Method: If an attempt is going to wait on its own, its body may *join* the client's next
  * transactions to it. They see its pending writes, and a crash keeps all of them or none. If they

@@ -17,17 +17,18 @@
 
 struct gb_txn_ops {
     enum gb_txn_place write_place; /* the first place at which a body may write */
-    bool takes_uploads;            /* see gb_txn_takes_uploads */
-    bool holds_reserve;            /* see gb_txn_holds_reserve */
+    bool takes_uploads;            /* a value may be streamed to the store as it arrives */
+    bool holds_reserve;            /* replaced parts keep their space until the commit */
 
-    /* Each of these is the function of the same name in txn.h or txn_parts.h. */
-    bool (*may_write)(const struct gb_txn *txn);
-    bool (*expect_writes)(struct gb_txn *txn);
-    bool (*begin_reads)(struct gb_txn *txn);
-    bool (*begin_count)(struct gb_txn *txn);
-    bool (*trim)(struct gb_txn *txn);
-    bool (*publish)(struct gb_txn *txn);
-    bool (*write_through)(struct gb_txn *txn);
+    /* Each of these implements the function gb_txn_<name> of txn.h or txn_parts.h. Those that can
+     * end the attempt return whether it is still running. */
+    bool (*may_write)(const struct gb_txn *txn); /* false on a follower */
+    bool (*expect_writes)(struct gb_txn *txn);   /* moves the body to where it can write */
+    bool (*begin_reads)(struct gb_txn *txn);     /* precedes direct reads of the store */
+    bool (*begin_count)(struct gb_txn *txn);     /* precedes a read of its counts of keys */
+    bool (*trim)(struct gb_txn *txn);            /* bounds a long body's memory and time */
+    bool (*publish)(struct gb_txn *txn);         /* isolates all keys, as KEYS in a script needs */
+    bool (*write_through)(struct gb_txn *txn);   /* precedes direct changes of the store */
     uint64_t (*part_max_bytes)(const struct gb_txn *txn);
 
     /* Reads the clock by which the store's objects expire. */
@@ -43,14 +44,16 @@ struct gb_txn_ops {
                       const struct gb_txn_new_part *part, struct gb_txn_part *out);
     /* Deletes a part that the attempt has written. */
     int (*delete_part)(struct gb_txn *txn, struct goblin_slice name);
-    /* Returns whether a joined transaction would share the attempt's wait (txn_join.h). */
+    /* Returns whether the client's next pipelined transaction should run within this attempt, to
+     * share its wait for the drive or the cluster (txn_join.h). */
     bool (*shares_wait)(const struct gb_txn *txn);
     /* Follows the body on a loop or a worker. Frees the attempt, unless its status keeps it. */
     void (*commit)(struct gb_txn *txn);
 
     /* ---- The remaining members may be NULL. ---- */
 
-    /* These three are the functions of the same name in txn.h. */
+    /* These three implement functions of txn.h. They make all earlier writes durable, return the
+     * durability for a streamed value, and delete the selected keys one request at a time. */
     int (*flush)(struct gb_txns *txns, const struct gb_loop *loop);
     enum goblin_durability (*upload_durability)(const struct gb_txn *txn);
     bool (*delete_all)(struct gb_txn *txn, bool (*selects)(void *arg, struct goblin_slice key),
@@ -69,11 +72,13 @@ struct gb_txn_ops {
     bool (*prepare_memory_wait)(struct gb_txn *txn);
     /* Follows `commit` on a worker, and may block. */
     void (*finish_job)(struct gb_txn *txn);
-    /* Queues an attempt at GB_TXN_IN_COMMIT_GROUP. gb_txn_conclude follows. Threads: the event
-     * loop. */
+    /* Queues an attempt for the thread that commits writes at a cluster's leader. gb_txn_conclude
+     * continues the transaction afterwards. Threads: the event loop. */
     void (*submit)(struct gb_txn *txn);
-    /* These serve GB_TXN_NEEDS_FENCE and GB_TXN_NEEDS_CHECK. They return true if gb_txn_conclude
-     * will follow. Otherwise they have updated the status. Threads: the event loop. */
+    /* On a node, the first waits until the store has every acknowledged write (GB_TXN_NEEDS_FENCE),
+     * and the second checks that the keys which were read are unchanged (GB_TXN_NEEDS_CHECK). They
+     * return true if gb_txn_conclude will follow. Otherwise they have updated the status. Threads:
+     * the event loop. */
     bool (*await_fence)(struct gb_txn *txn);
     bool (*check_reads)(struct gb_txn *txn);
     void (*fini)(struct gb_txns *txns);

@@ -7,6 +7,12 @@
  * its parts' ids, so the index alone shows whether a value is whole. Sets of slots are passed
  * around as such bitmaps. A *pending* part or owner is one that a transaction has written but not
  * yet committed. txn_parts.h has the rules for changing a value, and txn_read.c reads the parts.
+ *
+ * For example, an owner with part 7 in slot 0 and part 9 in slot 2 has the bitmap 101 and the sum
+ * 16. If slot 2 is empty or holds part 10, the value is not whole, and counts as absent.
+ *
+ * A lookup with GOBLIN_GET_AUXILIARY counts as an access of the part, which protects it from
+ * eviction. One with GOBLIN_GET_QUIET does not.
  */
 #include "server/txn/txn_parts.h"
 
@@ -16,6 +22,7 @@
 #include "base/assert.h"
 #include "server/txn/txn_internal.h"
 
+/* Looks up the stored part in part->slot, and fills in part->info. Returns whether it exists. */
 bool gb_txn_stat_part(struct goblin *store, struct goblin_slice owner, struct gb_txn_part *part,
                       unsigned flags)
 {
@@ -27,6 +34,8 @@ bool gb_txn_stat_part(struct goblin *store, struct goblin_slice owner, struct gb
             goblin_peek(store, name, part->info.version, 0, (struct iovec){0}, flags) == GOBLIN_OK);
 }
 
+/* Returns the total size of the stored parts of the object `key`, or -1 if its value is not
+ * whole. */
 int64_t gb_txn_parts_bytes(struct goblin *store, struct goblin_slice key, uint8_t marks,
                            uint32_t flags)
 {
@@ -54,6 +63,7 @@ static bool find_part(struct gb_txn *txn, const struct gb_txn_key *owner, struct
     return pending != NULL || gb_txn_stat_part(txn->loop->store, gb_txn_name(owner), part, flags);
 }
 
+/* Like gb_txn_parts_bytes, but after the transaction's own writes. */
 int64_t gb_txn_measure_parts(struct gb_txn *txn, const struct gb_txn_key *owner)
 {
     const unsigned listed = gb_parts_slots(owner->object.marks, owner->object.flags);
@@ -69,6 +79,7 @@ int64_t gb_txn_measure_parts(struct gb_txn *txn, const struct gb_txn_key *owner)
     return listed == 0 || found == owner->object.flags ? bytes : -1;
 }
 
+/* Describes the owner's own bytes as if they were a part, so that both can be read alike. */
 struct gb_txn_part gb_txn_own_part(const struct gb_txn_key *owner)
 {
     return (struct gb_txn_part){GB_TXN_OWNER,
@@ -80,6 +91,7 @@ uint64_t gb_txn_stored_size(const struct gb_txn_key *key)
     return key->seen == GB_TXN_PRESENT ? key->info.size : 0;
 }
 
+/* Looks up the part in part->slot, and returns whether it exists and has that id. */
 bool gb_txn_find_part(struct gb_txn *txn, const struct gb_txn_key *owner, uint32_t id,
                       struct gb_txn_part *part)
 {
@@ -95,16 +107,19 @@ bool gb_txn_find_part(struct gb_txn *txn, const struct gb_txn_key *owner, uint32
     return false;
 }
 
+/* Returns the slots that the owner listed when the transaction looked it up. */
 unsigned gb_txn_seen_slots(const struct gb_txn_key *key)
 {
     return key->seen == GB_TXN_PRESENT ? gb_parts_slots(key->info.marks, key->info.flags) : 0;
 }
 
+/* Returns the slots that the owner lists after the transaction's writes so far. */
 unsigned gb_txn_pending_slots(const struct gb_txn_key *key)
 {
     return gb_parts_slots(key->object.marks, key->object.flags);
 }
 
+/* Returns the slots that the owner lists in the store now. */
 unsigned gb_txn_stored_slots(const struct gb_txn *txn, const struct gb_txn_key *key)
 {
     struct goblin_info info;
@@ -112,11 +127,14 @@ unsigned gb_txn_stored_slots(const struct gb_txn *txn, const struct gb_txn_key *
     return exists ? gb_parts_slots(info.marks, info.flags) : 0;
 }
 
+/* Returns the slots whose parts the commit must delete: the old and the newly written ones that the
+ * pending owner does not list. */
 unsigned gb_txn_dropped_slots(const struct gb_txn_key *key)
 {
     return (gb_txn_seen_slots(key) | key->new_slots) & ~gb_txn_pending_slots(key);
 }
 
+/* Counts an access to each part, so that a cache keeps the parts as long as their owner. */
 void gb_txn_use_parts(struct gb_txn *txn, const struct gb_txn_key *key)
 {
     for (unsigned slots = gb_txn_seen_slots(key); slots != 0; slots &= slots - 1) {
@@ -129,7 +147,8 @@ void gb_txn_use_parts(struct gb_txn *txn, const struct gb_txn_key *key)
 /* ---- writes --------------------------------------------------------------------------------- */
 
 /* Deletes parts that the transaction has written and then superseded. In a full store they may
- * occupy the reserve that the next part needs. */
+ * occupy the *reserve*, the space that is kept for parts that replace others, which the next part
+ * needs. */
 static int delete_own_parts(struct gb_txn *txn, struct gb_txn_key *owner, unsigned slots)
 {
     int rc = GOBLIN_OK;
@@ -142,6 +161,8 @@ static int delete_own_parts(struct gb_txn *txn, struct gb_txn_key *owner, unsign
     return rc;
 }
 
+/* Writes a new part into the lowest slot that neither the stored nor the pending owner lists, so
+ * that the old value stays whole until the commit. Describes the part in `out`. */
 int gb_txn_write_part(struct gb_txn *txn, struct gb_txn_key *owner,
                       const struct gb_txn_new_part *new_part, struct gb_txn_part *out)
 {
@@ -169,6 +190,10 @@ int gb_txn_write_part(struct gb_txn *txn, struct gb_txn_key *owner,
 
 /* ---- commits -------------------------------------------------------------------------------- */
 
+/* A command such as SET overwrites a key without looking it up, so the old value may have parts
+ * that the transaction does not know. This adds their slots to `new_slots`, so that the commit
+ * deletes them. A cache saves the lookups, and leaves such parts to the background sweep
+ * (sweep.h). */
 void gb_txn_find_unseen_parts(struct gb_txn *txn)
 {
     if (txn->loop->context->mode == GOBLIN_MODE_CACHE ||

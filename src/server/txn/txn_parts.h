@@ -12,13 +12,19 @@
  * (sweep.h). An owner that lacks a part counts as absent. Each use of an owner counts as a use of
  * its parts too, so that eviction treats them alike.
  *
- * Invariants: No part that the stored owner lists is replaced or deleted. Where a power loss must
- * not lose a value, it never keeps an owner and loses a part that the owner lists, and never keeps
- * the removal of a part and loses the owner's write that dropped it. The store orders these writes
- * (ADR 67), or a sync separates them.
+ * For example, HSET replaces the part in slot 0. It writes a new part into slot 1, and commits an
+ * owner that lists slot 1 instead of slot 0. Only then is the part in slot 0 deleted.
+ *
+ * Invariants: No part that the stored owner lists is replaced or deleted. Unless the store is a
+ * cache, these three steps also survive a power loss in their order: it never keeps the new owner
+ * without the new part, nor the delete without the new owner. The store orders these writes
+ * (docs/adr/0067), or a sync separates them.
  *
  * On a cluster node, the conditions of a request replace the lock (node/node_parts.h). A part is
  * deleted only in a request that also shows that its owner does not list it.
+ *
+ * An *attempt* is one execution of a transaction, which can be discarded and repeated. An *access*
+ * is a use of an object, by which a cache decides what to evict.
  */
 #ifndef GB_SERVER_TXN_PARTS_H
 #define GB_SERVER_TXN_PARTS_H
@@ -59,11 +65,11 @@ struct gb_txn_sink {
 };
 
 struct gb_txn_new_part {
-    uint32_t id;
+    uint32_t id; /* distinguishes it from earlier parts in the same slot */
     uint64_t size;
     unsigned busy_slots; /* to avoid, besides those of the stored and the pending owner */
     enum gb_txn_part_effect effect;
-    int (*fill)(void *arg, const struct gb_txn_sink *sink);
+    int (*fill)(void *arg, const struct gb_txn_sink *sink); /* writes its `size` bytes */
     void *arg;
     uint64_t fill_bytes; /* memory for `fill`, which is reserved before a writer is held */
 };

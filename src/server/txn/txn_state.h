@@ -4,9 +4,16 @@
  *
  * A transaction runs its commands, the *body*, in *attempts*. An attempt keeps its writes in memory
  * until it commits. If it lacks something, it records that as its status and is discarded, to be
- * repeated later. A transaction whose writes exceed one atomic batch commits in several *pieces*,
- * and cannot be repeated after the first. On a cluster node, the leader commits several
- * transactions together as a *commit group* (node/committer.h).
+ * repeated later. For example, an attempt on the event loop that needs a value from the drive ends
+ * with GB_TXN_NEEDS_WORKER, and the next one runs on a worker thread. Further terms:
+ * - A transaction whose writes exceed one atomic batch commits in several *pieces*, and cannot be
+ *   repeated after the first.
+ * - On a cluster node, the leader commits several transactions together as a *commit group*
+ *   (node/committer.h).
+ * - Transactions of one client's pipeline may be *joined*, to run in one attempt. If that fails, it
+ *   is *split*: repeated with fewer of them (txn_join.h).
+ * - A reply may *pin* a stored value, which means that it refers to it instead of copying it.
+ * - A *part* is a hidden object that holds some of a large collection (txn_parts.h).
  */
 #ifndef GB_SERVER_TXN_STATE_H
 #define GB_SERVER_TXN_STATE_H
@@ -30,28 +37,32 @@ struct gb_txns {
     _Atomic uint64_t pieces_ended;
     _Atomic(struct gb_txn *) privileged; /* may wait for memory while it holds some */
     sem_t writers;                       /* limits how many stream values into the store at once */
-    _Atomic bool is_cancelled;
-    struct { /* see local/txn_flush.c; sequentially consistent */
+    _Atomic bool is_cancelled;           /* the server is shutting down */
+    /* Writes that are not durable yet get rising numbers (local/txn_flush.c): the last one given
+     * out, the last one flushed, and the last one under each lock. Sequentially consistent. */
+    struct {
         _Atomic uint64_t last;
         _Atomic uint64_t covered;
         uint64_t of_lock[GB_LOCKS_COUNT]; /* each guarded by that lock */
     } stamps;
-    struct gb_save_mark unsaved[GB_LOCKS_COUNT]; /* see local/txn_unsaved.c; guarded likewise */
+    /* For each lock, and guarded by it: when the last batch under it can no longer be undone by a
+     * kill (local/txn_unsaved.c). */
+    struct gb_save_mark unsaved[GB_LOCKS_COUNT];
 };
 
 /* Whether an attempt is still running, and otherwise what the next attempt needs. */
 enum gb_txn_status {
-    GB_TXN_RUNNING, /* after the commit: finished */
-    GB_TXN_NEEDS_WORKER,
+    GB_TXN_RUNNING,      /* after the commit: finished */
+    GB_TXN_NEEDS_WORKER, /* it is repeated at once, at its `place` */
     GB_TXN_NEEDS_COMMIT, /* the attempt is kept, and a worker commits it */
     GB_TXN_NEEDS_LOCKS,
-    GB_TXN_NEEDS_READER,
+    GB_TXN_NEEDS_READER, /* the loop's handle for reads is exhausted */
     GB_TXN_NEEDS_MEMORY,
-    GB_TXN_NEEDS_PAUSE, /* for something that the body checks itself */
-    GB_TXN_NEEDS_SPLIT, /* see txn_join.h */
-    GB_TXN_NEEDS_FENCE, /* this and the next: see node/txn_node.h */
-    GB_TXN_NEEDS_CHECK, /* the attempt is kept */
-    GB_TXN_CONFLICT,
+    GB_TXN_NEEDS_PAUSE, /* it is repeated after a few milliseconds */
+    GB_TXN_NEEDS_SPLIT, /* it is repeated with fewer joined transactions */
+    GB_TXN_NEEDS_FENCE, /* a node's store must first have every acknowledged write */
+    GB_TXN_NEEDS_CHECK, /* the attempt is kept, and the node checks that its reads still hold */
+    GB_TXN_CONFLICT,    /* something that it has read has changed */
     GB_TXN_FAILED,
 };
 
@@ -59,7 +70,7 @@ enum gb_txn_status {
 enum gb_txn_place {
     GB_TXN_ON_LOOP,
     GB_TXN_ON_WORKER,
-    GB_TXN_ON_LONG_WORKER,  /* as a GB_JOB_WALK */
+    GB_TXN_ON_LONG_WORKER,  /* as a job that may take long (GB_JOB_WALK) */
     GB_TXN_IN_COMMIT_GROUP, /* only on a node */
 };
 
@@ -67,8 +78,8 @@ enum gb_txn_place {
 enum gb_txn_mode {
     GB_TXN_LOCKING,     /* on a node there are no locks, and the commit's conditions isolate it */
     GB_TXN_SINGLE_READ, /* takes no lock; valid unless another transaction is in pieces meanwhile */
-    GB_TXN_FIRST_PIECE,
-    GB_TXN_IN_PIECES, /* some writes are committed */
+    GB_TXN_FIRST_PIECE, /* it will commit in pieces, but has committed none yet */
+    GB_TXN_IN_PIECES,   /* some writes are committed */
 };
 
 /* The renames among the uncommitted writes, in store mode. */
@@ -89,8 +100,8 @@ struct gb_txn_key;
 /* The state that is discarded with an attempt. */
 struct gb_txn_attempt {
     struct gb_txn_heap heap;
-    uint64_t used_bytes; /* on the loop it never falls, and so also bounds the work */
-    uint64_t charged_bytes;
+    uint64_t used_bytes;    /* on the loop it never falls, and so also bounds the work */
+    uint64_t charged_bytes; /* taken from the server's memory pool */
     struct gb_txn_key *keys;
     struct gb_txn_key **buckets; /* NULL while there are few keys */
     uint32_t bucket_count;       /* a power of two */
@@ -98,11 +109,11 @@ struct gb_txn_attempt {
     uint32_t write_count;
     uint64_t value_bytes;          /* of written values in the heap */
     struct gb_key_filter old_pins; /* the freed keys whose values are pinned */
-    uint64_t replaced_pins;
-    uint32_t new_parts;     /* since the last commit */
-    uint32_t reserve_parts; /* on a node: stored with the right to exceed the quota */
-    int64_t growth_bytes;   /* the body counts here how it changes values with parts */
-    bool has_extended;      /* it has stored a later expiry ahead of its pieces */
+    uint64_t replaced_pins;        /* how often it has overwritten or deleted a pinned value */
+    uint32_t new_parts;            /* since the last commit */
+    uint32_t reserve_parts;        /* on a node: stored with the right to exceed the quota */
+    int64_t growth_bytes;          /* the body counts here how it changes values with parts */
+    bool has_extended;             /* it has stored a later expiry ahead of its pieces */
     enum gb_txn_renames renames;
     uint64_t pieces_ended; /* of gb_txns, when a single read began */
     uint64_t epoch;        /* the node's epoch (gb_replica) at the first read; 0 before */
@@ -112,9 +123,9 @@ struct gb_txn_attempt {
         bool needs_index;  /* its keys do not describe all that it has read */
         bool has_paused;   /* it keeps the node from applying entries */
     } reads;               /* on a node: see node/node_reads.h */
-    bool has_wall_time;    /* see gb_txn_note_wall_time */
+    bool has_wall_time;    /* it has used an absolute time that the client gave */
     int64_t now_ms;        /* 0 before gb_txn_now_ms */
-    int64_t leave_loop_ns; /* 0 on a worker, and before gb_txn_begin_limit */
+    int64_t leave_loop_ns; /* when long work must move to a worker; 0: not set */
 };
 
 /* The state of a transaction on a cluster node. */
@@ -162,9 +173,9 @@ struct gb_txn {
     struct gb_spoolbuf old_reads;  /* what the attempt saw of the keys that it has freed */
     struct gb_lock_request locks;
     unsigned lock_waits;
-    unsigned refused_loans;
+    unsigned refused_loans; /* how often the memory pool could not grow enough for it */
     enum { GB_TXN_JOINS_RENAMES, GB_TXN_COMMITS_EACH_RENAME } grouping;
-    struct gb_key_filter copied; /* see gb_txn_must_copy */
+    struct gb_key_filter copied; /* the keys whose values a repeat copies instead of pinning */
     int64_t deadline_ms;         /* for retries; 0 before the first */
     struct gb_job job;
     struct gb_waiter reader_waiter;
