@@ -23,7 +23,8 @@ struct stale_segment {
     unsigned lane;
 };
 
-/* Ends the walk with -ECANCELED at a PUT or EXTENT record whose key is not in the index. */
+/* Ends the walk with -ECANCELED at a record whose key is not in the index, if that record holds a
+ * value (PUT) or a piece of one (EXTENT). */
 static int stop_at_absent_key(void *arg, const struct gb_entry *entry)
 {
     struct goblin *store = arg;
@@ -39,7 +40,7 @@ static int stop_at_absent_key(void *arg, const struct gb_entry *entry)
 
 /* Returns whether the segment must be collected because it may hold a dropped key. That includes a
  * segment whose records cannot be listed. It also includes a segment without live data, because a
- * later segment with a CLEAR record cannot be freed before it. */
+ * later segment with a CLEAR record (which deletes all older objects) cannot be freed before it. */
 static bool is_stale(struct goblin *store, struct gb_segment *segment)
 {
     struct gb_segment_reader records;
@@ -66,6 +67,8 @@ static int compare_lane_and_age(const void *a, const void *b)
     return gb_order_u64(x->generation, y->generation);
 }
 
+/* Collects the listed segments in order, and skips those that have been freed or reused meanwhile.
+ * After each, gb_footers_settle seals the segments that the copies have filled. */
 static int collect_segments(struct goblin *store, const struct stale_segment *list, uint32_t count,
                             gb_dropped_progress_fn on_progress, void *arg)
 {

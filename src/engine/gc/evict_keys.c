@@ -10,12 +10,18 @@
  * would waste the disk, and a value that is streamed in slowly can keep a segment open for any
  * time.
  *
- * Method: Each lane has a *watermark* (drop.c), a sequence number up to which recovery drops the
- * lane's objects as evicted. It can stop at any record. So each lane also has an *end*, a position
- * that moves through its segments, open or sealed. A *step* takes the lane with the oldest end, and
- * walks the records that follow that end. It moves the objects that are reinserted, and lists the
- * other live objects as its *victims*. After a sync, it raises the watermark over the victims and
- * removes them from the index. A segment is freed once the end has left it without live records.
+ * Method: Every record has a rising sequence number. Each lane has a *watermark* (drop.c), a
+ * sequence number up to which recovery drops the lane's objects as evicted. The watermark can be
+ * set to any record, not only to the end of a segment. So each lane also has an *end*, the position
+ * up to which it has been evicted, which moves through its segments, open or sealed. A *step* takes
+ * the lane with the oldest end, and walks a *stretch* of the records that follow that end. It moves
+ * the objects that are reinserted, and lists the other live objects as its *victims*. After a sync,
+ * it raises the watermark over the victims and removes them from the index. A segment is freed once
+ * the end has left it without live records.
+ *
+ * For example, a step passes the records 101 (popular), 102 (since overwritten) and 103 (never
+ * read). It appends 101 again, syncs the lane, raises the watermark to 103, and removes 103 from
+ * the index. Without the sync, a crash could lose the new copies while the watermark hides the old.
  *
  * Invariants: No live PUT record that can be read is before its lane's end, so a kill of the
  * process drops no object but the one that is being evicted. The work of a step does not grow with
@@ -69,9 +75,11 @@ struct key_eviction_step {
 
 struct key_eviction_search {
     const struct gb_lane_end *ends;
-    struct gb_segment *first[GB_LANES_MAX]; /* the oldest with live records after the end */
+    struct gb_segment *first[GB_LANES_MAX]; /* per lane; see note_if_first */
 };
 
+/* Finds for each lane the oldest segment that has live records and that the end has not left. A
+ * segment's *generation* is the sequence number at which it was opened. */
 static bool note_if_first(void *arg, struct gb_segment *segment)
 {
     struct key_eviction_search *search = arg;
@@ -109,6 +117,9 @@ static struct gb_segment *choose_segment(struct goblin *store, uint32_t tried)
 
 /* ---- the walk ------------------------------------------------------------------------------- */
 
+/* Decides what happens to the object of a PUT record. The record is live if the index still has its
+ * sequence number. A piece of a large value is kept as long as the value's main object, its
+ * *owner*. */
 static enum key_eviction_fate find_fate(struct key_eviction_step *step,
                                         const struct gb_entry *entry)
 {
@@ -134,7 +145,8 @@ static void list_victim(struct key_eviction_step *step, const struct gb_entry *e
     step->victims_len += gb_entry_encode(entry, step->victims + step->victims_len);
 }
 
-/* An object that cannot be moved is evicted, unless the drive has an outage. */
+/* Reinserts one object. If it cannot be moved, it becomes a victim. Returns 0 to continue, or an
+ * error that ends the step without any eviction, as when the drive has an outage. */
 static int move_object(struct key_eviction_step *step, const struct gb_entry *entry)
 {
     struct gb_mover *mover = &step->mover;
@@ -196,6 +208,8 @@ static int reinsert_or_list_record(void *arg, const struct gb_entry *entry)
     return 0;
 }
 
+/* Raises the watermark over the listed victims, and removes them from the index, in small groups
+ * whose index entries are prefetched. */
 static void evict_victims(struct key_eviction_step *step)
 {
     struct gb_entry group[GB_INDEX_PREFETCH_MAX];
@@ -223,6 +237,7 @@ int gb_evict_keys_sync_replacements(struct goblin *store, struct gb_lane *lane)
     return gb_batches_make_durable(store, GOBLIN_DURABILITY_SYNCED);
 }
 
+/* Walks the step's stretch, and then evicts its victims. Returns 0 or an error. */
 static int reinsert_and_evict(struct key_eviction_step *step)
 {
     struct goblin *store = step->store;
@@ -232,7 +247,8 @@ static int reinsert_and_evict(struct key_eviction_step *step)
     step->limits =
         gb_reinsertion_begin(mover, gb_min(STEP_MOVED_BYTES, store->segments.segment_bytes / 4));
     int rc = gb_stretch_visit(&step->walk, store, reinsert_or_list_record, step);
-    /* Each key frees as much memory as any other, whatever the size of its value. */
+    /* Each key frees as much memory as any other, whatever the size of its value. So every live
+     * object of the step counts with the average size of the moved ones. */
     gb_reinsertion_end(&step->limits, mover,
                        step->moved > 0 ? mover->cost_bytes / step->moved * step->live
                                        : step->limits.victim_bytes);
@@ -252,7 +268,8 @@ static int reinsert_and_evict(struct key_eviction_step *step)
 
 /* ---- steps ---------------------------------------------------------------------------------- */
 
-/* Returns how many live objects one step may move or evict. */
+/* Returns how many live objects one step may move or evict: a small share of all evictable objects,
+ * and only as many as take about STEP_KEY_BYTES of memory. */
 static uint64_t objects_per_step(const struct goblin *store)
 {
     uint64_t steps = gb_max(STEPS_MIN, (uint64_t)STEPS_PER_LANE * store->lane_count);
@@ -297,7 +314,8 @@ int gb_evict_keys_advance_end(struct goblin *store, struct gb_segment *segment,
     return leaves_segment || step.records > 0;
 }
 
-/* Returns whether the end of some lane has moved. */
+/* Takes one step, and tries other lanes if a lane fails or has no records left. Returns whether the
+ * end of some lane has moved. */
 static bool take_step(struct goblin *store)
 {
     if (store->options.mode == GOBLIN_MODE_VOLATILE) {

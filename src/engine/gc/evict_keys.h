@@ -24,7 +24,9 @@ int gb_evict_keys_advance_end(struct goblin *store, struct gb_segment *segment,
                               enum gb_counter reason);
 
 /* Makes durable every record that has replaced a record of the lane. Call it before raising the
- * lane's eviction watermark (drop.c), which hides the replaced records from recovery. */
+ * lane's *eviction watermark* (drop.c), the sequence number up to which recovery ignores the lane's
+ * objects. Otherwise a crash could lose a key's new record while the watermark hides its old
+ * one. */
 int gb_evict_keys_sync_replacements(struct goblin *store, struct gb_lane *lane);
 
 #endif

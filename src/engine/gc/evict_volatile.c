@@ -76,11 +76,14 @@ static bool is_to_delete(const struct goblin *store, const struct gb_item *item,
         return part.version < owner->version &&
                gb_parts_is_part(gb_item_key_slice(item), part.marks, part.flags);
     }
-    /* If a crash undid the object's batch, the tombstone would delete the key's previous value. */
+    /* An object is not evicted while a crash could undo its *batch*, the atomic change of several
+     * keys that wrote it. The tombstone would then delete the key's previous value. */
     return atomic_load(&item->sequence) == sequence && gb_item_expiry(item) != 0 &&
            !gb_batches_may_undo(&store->batches, sequence);
 }
 
+/* Removes the key from the index after its tombstone has been appended. It counts as evicted,
+ * unless it is a part (counted as deleted) or has expired. */
 static void remove_item(const struct volatile_step *step, struct goblin_slice key, bool is_part)
 {
     struct goblin *store = step->store;
@@ -150,6 +153,8 @@ static int delete_parts(struct volatile_step *step, struct goblin_slice key,
     return rc < 0 ? rc : 0;
 }
 
+/* Deletes the record's object with its parts, unless it has changed meanwhile. Returns 0 or an
+ * error. */
 static int evict_object(struct volatile_step *step, const struct gb_entry *entry)
 {
     const struct goblin_slice key = {entry->key, entry->record.key_len};
@@ -215,13 +220,15 @@ static enum volatile_fate find_fate(struct volatile_step *step, const struct gb_
     return fate;
 }
 
-/* The moves free no segment by themselves, so they must leave the last one to garbage collection,
- * and the lane's segment to the tombstones. */
+/* Returns whether an object may be reinserted. A move frees no segment by itself, so moves must
+ * leave the last free segment to garbage collection, and the lane's open segment to the
+ * tombstones. */
 static bool has_space_for_move(struct goblin *store)
 {
     return gb_segments_free_count(&store->segments) > 1;
 }
 
+/* Handles one record of the step. Returns 0 to continue, 1 to end the step, or an error. */
 static int visit_record(void *arg, const struct gb_entry *entry)
 {
     struct volatile_step *step = arg;
@@ -246,7 +253,9 @@ static int visit_record(void *arg, const struct gb_entry *entry)
     return evict_object(step, entry);
 }
 
-/* Walks the segment from the record at offset `from`. `step->mover` is ready. */
+/* Takes a step from the record at offset `from`, in the segment of `step->mover`. It first
+ * *settles* the batches, that is, makes them durable and records them as complete, so that their
+ * objects can be evicted. Returns 0 or an error. */
 static int walk_from(struct volatile_step *step, uint64_t from, uint64_t max_moved_bytes)
 {
     struct goblin *store = step->store;
@@ -261,7 +270,8 @@ static int walk_from(struct volatile_step *step, uint64_t from, uint64_t max_mov
     }
     uint64_t passed_bytes = max_moved_bytes;
     if (step->cause == GOBLIN_EVICTION_RAM && step->moved > 0) {
-        /* Each key frees as much memory as any other, whatever the size of its value. */
+        /* Each key frees as much memory as any other, whatever the size of its value. So every
+         * object of the step counts with the average size of the moved ones. */
         passed_bytes = mover->cost_bytes / step->moved * step->objects;
     }
     gb_reinsertion_end(&step->limits, mover, passed_bytes);
@@ -292,6 +302,9 @@ struct volatile_search {
     struct gb_segment *begun[GB_LANES_MAX]; /* the segment in which the lane's last step ended */
 };
 
+/* Finds for each lane the oldest segment with at least `min_bytes` to evict. A segment's
+ * *generation* is the sequence number at which it was opened. Lanes that pause after an error are
+ * skipped. */
 static bool note_if_oldest(void *arg, struct gb_segment *segment)
 {
     struct volatile_search *search = arg;
@@ -348,7 +361,7 @@ static void back_off(struct goblin *store, const struct gb_segment *segment)
 
 /* ---- for disk space -------------------------------------------------------------------------- */
 
-/* Returns 0 or an error. */
+/* Evicts or reinserts all evictable objects of the segment. Returns 0 or an error. */
 static int evict_segment(struct goblin *store, struct gb_segment *segment)
 {
     const uint32_t objects = gb_segment_evictable_objects(segment);

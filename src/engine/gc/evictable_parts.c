@@ -1,9 +1,14 @@
 /*
  * Adds up the disk space and memory of the parts that a volatile store could evict, for its
- * statistics. A *part* is a hidden object that holds a piece of a large value, and its *owner* is
- * the object under the user's key (base/parts.h). A part can be evicted if its owner has an expiry.
- * The cleaner thread walks the index a little at each tick, and publishes the totals at the end of
- * each walk. evictable_parts.h explains why a walk is needed.
+ * statistics. A volatile store may evict only objects that have an expiry. A *part* is a hidden
+ * object that holds a piece of a large value, and its *owner* is the object under the user's key
+ * (base/parts.h).
+ *
+ * A part has no expiry of its own, but is evicted with an owner that has one. The owner can gain or
+ * lose its expiry without any change of the part, so no running count can follow this. Instead the
+ * cleaner, the background thread that collects garbage, walks the index a little at each call of
+ * gb_evictable_parts_tick, and looks up each part's owner. It publishes the totals at the end of
+ * each walk, when the cursor has returned to 0.
  */
 #include "engine/gc/evictable_parts.h"
 

@@ -11,9 +11,14 @@
  * tombstone, and none can be dropped. With small values the tombstones fill the disk.
  *
  * Method: The segment is *hidden*. Its objects are evicted or moved step by step, as the lane's
- * *end* (evict_keys.c) advances through it, and then the watermark rises to the start of the next
- * segment. Recovery now ignores the segment's objects, so the next segment counts as the oldest. A
- * segment's *generation* is the sequence number at which it was opened, and so gives its age.
+ * *end*, the position up to which the lane has been evicted (evict_keys.c), advances through it.
+ * Then the watermark rises to the start of the next segment. Recovery now ignores the hidden
+ * segment's objects, so the next segment counts as the oldest. A segment's *generation* is the
+ * sequence number at which it was opened, and so gives its age.
+ *
+ * For example, a lane has segments of the generations 100, 250 and 400, and a stream holds the
+ * first. Hiding it raises the watermark to 250. Segment 250 can then be evicted without tombstones,
+ * and its own tombstones can be dropped.
  *
  * Invariant: The watermark is durable on the hidden segment's own drive before a tombstone is
  * dropped because of it.
@@ -46,6 +51,8 @@ static bool add_if_visible(void *arg, struct gb_segment *segment)
     return false;
 }
 
+/* Finds the oldest of the lane's segments from `from_generation` on, and adds up their
+ * tombstones. */
 static struct visible_log find_visible(struct goblin *store, unsigned lane,
                                        uint64_t from_generation)
 {
@@ -54,8 +61,9 @@ static struct visible_log find_visible(struct goblin *store, unsigned lane,
     return log;
 }
 
-/* Moves the lane's end past the segment, and hides its records. Stops early once the moves have
- * taken a part of a free segment; the next call continues. */
+/* Moves the lane's end past the segment, and hides its records. A lane's only visible segment is
+ * not hidden. Stops early once the moves of popular objects exceed an eighth of a segment, because
+ * they use up free space; the next call continues. */
 static void hide_segment(struct goblin *store, struct gb_segment *segment)
 {
     const struct gb_lane_end *end = &store->cleaning.ends[segment->lane];
@@ -80,6 +88,9 @@ static void hide_segment(struct goblin *store, struct gb_segment *segment)
     }
 }
 
+/* Hides each lane's oldest visible segment if a stream holds it (`pending` > 0), and the lane's
+ * tombstones exceed half a segment. Does nothing without the file that stores the watermarks, while
+ * any segment is failing, or while a resize sheds the store's keys. */
 void gb_hide_streaming_segments(struct goblin *store)
 {
     GB_DEV_ASSERT(store->options.mode == GOBLIN_MODE_CACHE);

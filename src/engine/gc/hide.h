@@ -1,7 +1,12 @@
 /*
  * Lets a cache continue to evict cheaply while an unfinished stream (a large value that is still
- * being written) keeps an old segment of its log from being freed. hide.c describes the problem and
- * the method.
+ * being written) keeps an old segment, one of the files of its log, from being freed.
+ *
+ * The log is divided into *lanes*, each a series of segments. Only evictions from a lane's oldest
+ * segment are cheap. Any other needs a *tombstone*, a record of the deletion, and tombstones cannot
+ * be dropped while an older segment remains. This module therefore *hides* the segment that the
+ * stream holds: it evicts or moves the segment's other objects, and makes recovery ignore them. The
+ * next segment then counts as the oldest. hide.c has the details.
  *
  * Threads: the cleaner, which is the background thread that collects garbage.
  */

@@ -1,9 +1,12 @@
 /*
- * Counts the records of a segment of the log before garbage collection copies it for a gain that
- * may not exist. An open that loads a checkpoint (a saved index) does not read the segments, and so
- * has only estimates of their garbage. reclaim.c passes each *victim*, the segment that it is about
- * to collect, to this file. If the estimate is too uncertain, the file reads the segment's list of
- * records and stores exact counts. recount.h has the reasons.
+ * Counts the records of a segment (a file of the log) before garbage collection copies it for a
+ * gain that may not exist. An open that loads a checkpoint, a saved index, does not read the
+ * segments. It knows their live objects, but not how much of the rest is garbage and how much is
+ * overhead that a copy would have too, such as padding. Those are a segment's *uncertain* bytes.
+ *
+ * reclaim.c passes each *victim*, the segment that it is about to collect, to this file. If the
+ * victim's gain depends on its uncertain bytes, the file reads the segment's list of records and
+ * stores exact counts, and the caller chooses a victim again. recount.h has more on the reasons.
  */
 #include "engine/gc/recount.h"
 
@@ -19,7 +22,9 @@ static bool is_gain_uncertain(const struct goblin *store, const struct gb_victim
     if (uncertain == 0 || segment->cleaning.failures > 0 || victim->eviction != GB_EVICTION_NONE) {
         return false;
     }
-    /* Only the oldest segment's tombstones are sure to be garbage. */
+    /* Tombstones (DELETE records) are sure to be garbage only in the oldest segment of their lane,
+     * the append stream to which they belong. Outside a cache, even that segment is recounted if it
+     * would gain less than the minimum without its uncertain bytes. */
     return !victim->oldest ||
            (store->options.mode != GOBLIN_MODE_CACHE &&
             gb_expired_space_unexpired(store, segment) + uncertain + gb_victim_min_gain(store) >

@@ -1,21 +1,31 @@
 /*
  * The eviction policy of a cache (ADR 52): popular objects are *reinserted*, that is, moved from
- * the oldest end of the log to its newest end.
+ * the oldest end of the log to its newest end. This file only decides which; its callers move them.
+ *
+ * Terms: The log consists of *segment* files, which are appended to in several *lanes*. A segment's
+ * *generation* is the sequence number at which it was opened. The *victim* is the segment that is
+ * being evicted, and the *mover* holds the state of the copying. A long value is written as a
+ * *stream* of pieces, its *extents*, which can be in many segments. A large collection is stored as
+ * an *owner*, the object under the user's key, and hidden objects called *parts* (base/parts.h).
  *
  * Problem: The log is evicted in the order in which it was written. An object that is being read
  * stays only if it is copied, which wears the drive and frees nothing for the writers.
  *
  * Method: An object is reinserted if its stored access count is above 0, and the move halves that
- * count. So one read earns one reinsertion, and fifteen earn four. The count of a value in extents
- * is halved with its last extent, and the limits below apply at its first. A new value can begin in
- * an old segment, if its lane was idle. That beginning is moved as if it had been read. The parts
- * of a value (base/parts.h) have at least as many reinsertions left as their owner.
+ * count. So one read earns one reinsertion, and fifteen earn four. There are three special cases:
+ * - For a value in extents, the limits below are checked when its first extent moves, and the count
+ *   is halved when its last one does.
+ * - A new value can begin in an old segment, if its lane was idle. That beginning is moved as if it
+ *   had been read.
+ * - Parts have at least as many reinsertions left as their owner.
  *
  * Each byte that is put earns two bytes of *credit* for moves, up to half of the store. While
- * writers wait, the victims must also free an eighth of their size, after a first stretch that lets
- * a sequence of popular segments pass. An object may overdraw both limits by more the more
- * reinsertions it has left, so the least popular are dropped first. The same holds while unfinished
- * streams keep most segments from being freed, because moves spread their extents over yet more.
+ * writers wait for space, each victim must also free an eighth of its size. The bytes by which
+ * victims fall short of that add up to the *arrears*. Some arrears are allowed, so that a few
+ * popular segments in a row can pass. An object with more reinsertions left may exceed both limits
+ * by more, its *overdraft*, so the least popular are dropped first. While unfinished streams keep
+ * most segments from being freed, only the most popular objects are moved, or none, because moves
+ * would spread the streams' extents over yet more segments.
  *
  * Three limits apply, and a move must fit all of them:
  *
@@ -69,11 +79,13 @@
  */
 static const int64_t wait_overdrafts[GB_REINSERTIONS_MAX + 1] = {0, 0, 1, 4, 28};
 
+/* Returns the arrears at which objects with one reinsertion left are evicted. */
 static int64_t max_arrears(uint64_t victim_bytes)
 {
     return (int64_t)gb_max(ARREARS_MIN_BYTES, victim_bytes / 4);
 }
 
+/* Returns the bytes that a victim may move without adding to the arrears: 7/8 of its size. */
 static int64_t usual_share(uint64_t victim_bytes)
 {
     return (int64_t)(victim_bytes / FREED_SHARE * (FREED_SHARE - 1));
@@ -92,7 +104,9 @@ static uint64_t count_put_bytes(const struct goblin *store)
     return bytes;
 }
 
-/* A cache without a reserve cannot wait for pins, which may last forever. */
+/* Returns whether a client that downloads a large value would keep the segment from becoming free.
+ * A running read always counts. A *pin*, a handle that keeps a value readable, counts only if the
+ * cache has a reserve of free segments, because a pin may last forever. */
 bool gb_reinsertion_is_downloaded(const struct goblin *store, const struct gb_segment *segment)
 {
     return segment->writing.has_extents && (atomic_load(&store->cleaning.reinsertion.reserve) > 0
@@ -116,8 +130,11 @@ static bool note_if_oldest(void *arg, struct gb_segment *segment)
     return false;
 }
 
-/* The cleaner's own segment and one more hold the copy of a victim. A victim that is being
- * downloaded gives none back, so it needs a third. */
+/* Sets the *reserve*, the free segments that puts leave for moves in addition to the one that
+ * garbage collection always keeps. The copy of a victim can need two segments, so the reserve is
+ * normally one. A victim that is being downloaded does not become free after its move, so the
+ * reserve is then two. Once disk or memory is half full, puts also leave a part of the write budget
+ * to the moves. */
 void gb_reinsertion_reserve(struct goblin *store)
 {
     if (store->options.mode != GOBLIN_MODE_CACHE) {
@@ -151,6 +168,9 @@ static bool count_if_streaming(void *arg, struct gb_segment *segment)
     return false;
 }
 
+/* Returns how many reinsertions an object must have left to be moved. That is 1, unless unfinished
+ * streams hold over half of the segments. It is then the maximum, and beyond two thirds more than
+ * any object has. */
 static unsigned find_min_reinsertions(struct gb_segments *segments, uint32_t usable)
 {
     uint32_t streaming = 0;
@@ -175,9 +195,9 @@ struct gb_reinsertion_limits gb_reinsertion_begin(const struct gb_mover *mover,
         reinsertion->arrears_bytes = 0;
     }
     uint32_t usable = gb_segments_usable_count(segments);
-    /* If memory is the limit, an object passes through a log that is only as long as the live
-     * records. With more credit, one burst of moves could pass them all and evict what has just
-     * been put. */
+    /* Evictions for memory move with the purpose GB_MOVE_PAST_WATERMARK. If memory is the limit, an
+     * object passes through a log that is only as long as the live records. With more credit than
+     * half of those, one burst of moves could pass them all and evict what has just been put. */
     uint64_t log_bytes = mover->purpose == GB_MOVE_PAST_WATERMARK
                              ? gb_segments_live_bytes(segments)
                              : usable * segments->segment_bytes;
@@ -208,7 +228,8 @@ void gb_reinsertion_end(const struct gb_reinsertion_limits *limits, const struct
     }
     uint64_t arrears = reinsertion->arrears_bytes + mover->cost_bytes;
     arrears -= gb_min(arrears, (uint64_t)usual_share(passed_bytes));
-    /* Other objects do not pay for the whole of a long value. */
+    /* Limit the arrears, so that the move of one very long value does not cause the eviction of
+     * many later objects. */
     int64_t max =
         max_arrears(limits->victim_bytes) / 4 * (4 + wait_overdrafts[GB_REINSERTIONS_MAX]) +
         usual_share(limits->victim_bytes);
@@ -224,7 +245,8 @@ bool gb_reinsertion_is_ample(const struct gb_reinsertion_limits *limits,
            (int64_t)(mover->cost_bytes + bytes) <= limits->wait_bytes;
 }
 
-/* Returns whether the value's first extent has moved to a segment that is newer than the victim. */
+/* Returns whether the value's first extent has moved to a segment that is newer than the victim.
+ * The *side* data of an item, the object's entry in the index, is its list of extents. */
 static bool has_begun_to_move(const struct gb_mover *mover, const struct gb_item *item)
 {
     struct gb_extent first;
@@ -233,8 +255,8 @@ static bool has_begun_to_move(const struct gb_mover *mover, const struct gb_item
            first.generation > mover->segment->generation;
 }
 
-/* Returns whether the value begins in the victim, but goes on in a segment that is nearer to the
- * head of the log than to the victim. */
+/* Returns whether the value begins in the victim, but continues in a segment that is nearer to the
+ * newest end of the log than to the victim. */
 static bool has_only_old_beginning(const struct gb_mover *mover, const struct gb_item *item)
 {
     const uint64_t victim = mover->segment->generation;
@@ -277,8 +299,10 @@ static bool is_far_ahead(const struct gb_mover *mover, uint64_t generation)
     return distance.between > distance.all / FAR_SHARE;
 }
 
-/* A change rewrites the owner and only its smallest parts, so an unread owner can be much newer
- * than the others. One that was written with them is about to be evicted anyway. */
+/* A change of a collection rewrites the owner and only its smallest parts, so an unread owner can
+ * be much newer than its other parts. Such a part gets one reinsertion, or the collection would be
+ * lost long before the owner's turn. A part gets none if its unread owner is about to be evicted
+ * too. */
 unsigned gb_reinsertion_count_of_owner(const struct gb_mover *mover, struct goblin_slice key)
 {
     const int slot = gb_parts_slot_of(key);
@@ -318,7 +342,7 @@ bool gb_reinsertion_keeps(const struct gb_reinsertion_limits *limits, const stru
         return false;
     }
     int64_t credit = limits->credit_bytes - (int64_t)mover->moved_bytes;
-    if (has_begun_to_move(mover, item)) { /* others have spent credit since */
+    if (has_begun_to_move(mover, item)) { /* finish it; others have spent credit since */
         return credit + reinsertions * limits->overdraft_bytes >= 0;
     }
     bool only_list = gb_mover_leaves_payload(mover, gb_item_form(item), gb_item_size(item));
@@ -339,12 +363,14 @@ static int compare_generations(const void *a, const void *b)
     return gb_order_u64(x->generation, y->generation);
 }
 
-/* A value's extents in the order of the log. Each `len` counts the segments up to the next. */
+/* A value's extents in the order of the log. Each `len` is reused to count the segments from that
+ * extent up to the next one. */
 struct stretches {
     struct gb_extent *extents;
     uint32_t count;
 };
 
+/* Counts the segment for the last extent that is not newer than it, found by binary search. */
 static bool count_in_stretch(void *arg, struct gb_segment *segment)
 {
     const struct stretches *stretches = arg;
@@ -364,7 +390,9 @@ static bool count_in_stretch(void *arg, struct gb_segment *segment)
 }
 
 /* Garbage collection moves single extents, so their order in the log need not be that in the value.
- * The last is the one before the longest stretch of the log without any. */
+ * The extent that counts as the last is the one before the longest stretch of the log without any.
+ * For example, with extents in the segments 1, 2 and 90 of 100, it is the one in segment 2: the
+ * extent in segment 90 has already been moved. */
 bool gb_reinsertion_is_last_extent(const struct gb_mover *mover, struct gb_extent *extents,
                                    uint32_t count)
 {

@@ -1,15 +1,19 @@
 /*
  * Walks a *stretch*, a range of consecutive records in one segment file of the log. Evictions that
- * do not empty a whole segment find their objects in this way (evict_keys.c, evict_volatile.c). The
- * records are read from the segment's summaries, which the footer at the end of the file locates. A
- * segment that is still open, or being sealed, has no footer on disk yet, so the walk copies the
- * footer from the memory of the lane that appends to it. stretch.h describes the calls.
+ * do not empty a whole segment find their objects in this way (evict_keys.c, evict_volatile.c).
+ *
+ * The walk reads only the segment's *summaries*, records that list the keys and places of the other
+ * records. The *footer* at the end of the file locates them. It is written when the segment is
+ * *sealed*, that is, closed for appends. A segment that is still open, or being sealed, has no
+ * footer on disk yet, so the walk copies the footer from the memory of its *lane*, the append
+ * stream that writes the segment. stretch.h describes the calls.
  */
 #include "engine/gc/stretch.h"
 
 #include "engine/gc/health_probe.h"
 #include "engine/log/lane_internal.h"
 
+/* Returns whether the segment was opened after the segment `arg`, and by the same lane. */
 static bool is_newer_in_lane(void *arg, struct gb_segment *segment)
 {
     const struct gb_segment *older = arg;
@@ -70,6 +74,7 @@ static uint32_t prefetch_entries(void *arg, const struct gb_entry *entries, size
     return 0;
 }
 
+/* Tests the drive after a failed read, to distinguish a bad block from an outage of the drive. */
 static int probe_drive(void *arg, const struct gb_segment *segment)
 {
     return gb_health_probe_reads(arg, segment->drive);

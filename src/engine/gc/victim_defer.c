@@ -1,7 +1,15 @@
 /*
- * Keeps track of the segments that garbage collection has failed to empty. Such a segment waits for
- * free space, or for the end of a pause that grows with repeated failures, before victim.c chooses
- * it again. victim.h describes the functions.
+ * Keeps track of the segments (the files of the log) that garbage collection has failed to empty,
+ * so that it does not keep choosing the same *victim*. A segment is skipped for one of two
+ * reasons:
+ * - There was no free segment for its live records. It then has GB_WAIT_FOR_SPACE, until
+ *   gb_victim_clear_no_space ends the wait of all such segments.
+ * - An error has occurred, and gb_victim_defer has stored it for the writers that wait for space.
+ *   After the first two failures the segment may be tried again at once. From the third on it has a
+ *   *back-off*, a pause that grows with each failure.
+ *
+ * victim.c makes the choice, and victim.h states when each function is called. The static functions
+ * are callbacks of gb_segments_visit, and return false so that it visits every segment.
  */
 #include "base/assert.h"
 #include "engine/gc/victim.h"
@@ -31,6 +39,8 @@ void gb_victim_defer(struct goblin *store, struct gb_segment *segment, int error
     }
 }
 
+/* Clears the segment's error and both back-offs: for its collection, and for rewriting its data
+ * after a failed sync. */
 static bool forget_failures(void *arg, struct gb_segment *segment)
 {
     (void)arg;
@@ -44,6 +54,8 @@ void gb_victim_forget_failures(struct goblin *store)
     (void)gb_segments_visit(&store->segments, 0, forget_failures, NULL);
 }
 
+/* Clears the segment's error once its back-off has elapsed. The error stays while the segment is
+ * *at risk*: a sync has failed, and that data has not been rewritten or moved yet. */
 static bool expire_error(void *arg, struct gb_segment *segment)
 {
     const int64_t *now_ms = arg;
