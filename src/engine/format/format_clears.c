@@ -1,7 +1,12 @@
 /*
- * Encodes and decodes the block of the file CLEARS, which holds the sequence number at which each
- * group of keys was last cleared (format_clears.h). format_seal.h writes and checks what all such
- * blocks have in common: the magic, the format's version and the checksum.
+ * Encodes and decodes the block of the file CLEARS. Keys are divided into 16 groups, and
+ * goblin_group_clear removes all objects of one group at once. Every record of the log has a rising
+ * sequence number, so one number per group makes a clear durable: if before[3] is 900, recovery
+ * ignores the objects of group 3 whose sequence numbers are below 900.
+ *
+ * format_seal.h writes and checks the *seal*, which all such blocks have in common: the magic, the
+ * format's version and the checksum. The decoder also requires that reserved and unused bytes are
+ * zero. format_clears.h lists its errors.
  */
 #include "engine/format/format_clears.h"
 

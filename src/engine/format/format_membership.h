@@ -13,6 +13,10 @@
  *
  *     members    1 (1 bit) | upper 15 bits of the distance
  *     member     lower 14 bits of the distance | the batch has other records (1 bit)
+ *
+ * For example, let batch 1000 have three records and the predecessor 990. Its first record has
+ * `members` 32768 and `member` 21 (the distance 10, shifted left, plus 1). The other two have
+ * `members` 3, and `member` 1 and 2.
  */
 #ifndef GB_ENGINE_FORMAT_MEMBERSHIP_H
 #define GB_ENGINE_FORMAT_MEMBERSHIP_H

@@ -1,7 +1,14 @@
 /*
  * Encodes and decodes the entries in the table of the file BLOCKS. That file holds *shadow blocks*,
  * copies of write buffers that survive a kill of the process. Each entry records where one copy is
- * in the file, and where its bytes belong in the log. format_shadow.h draws the layout.
+ * in BLOCKS (`position`, `len`), and where its bytes belong in the log: at `offset` in the segment
+ * file with the number `slot`. `salt` is a random number that changes when that file is reused, and
+ * `first_record` is the offset of the first record that has bytes in the copy.
+ *
+ * To fit in 32 bits, `position` and `offset` are stored in units of GB_BLOCK (4 KiB), and
+ * `first_record` in units of 8 bytes. An entry has no checksum, so the decoder accepts it only if
+ * it is in use (`len` > 0) and its records are between the segment's header and trailer.
+ * format_shadow.h draws the layout.
  */
 #include "engine/format/format_shadow.h"
 

@@ -17,9 +17,10 @@
  * An entry has no checksum, because recovery takes only those records from a shadow block whose own
  * checksums are right.
  *
- * The last entry of the table describes no shadow block, and its length stays 0. Its first two u64
- * are the batch numbers of the first and the last ordered change (GOBLIN_IN_ORDER) that a kill
- * cannot have lost (log/saved_order.h).
+ * The last entry of the table describes no shadow block, and its length stays 0. It is used for
+ * *ordered changes* (GOBLIN_IN_ORDER), which are numbered, and which recovery accepts only if it
+ * has the previous one. The entry's first two u64 are the numbers of the first and the last such
+ * change that a kill cannot have lost (log/saved_order.h).
  */
 #ifndef GB_ENGINE_FORMAT_SHADOW_H
 #define GB_ENGINE_FORMAT_SHADOW_H

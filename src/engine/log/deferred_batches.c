@@ -1,10 +1,17 @@
 /*
  * Makes sure that a batch would survive a kill of the process before another change depends on it.
- * A batch is an atomic change of several keys. It is *deferred* if it is already visible, but its
- * caller has not saved it yet with goblin_list_changes. Conditional writes, deletes and metadata
- * updates call this file first; if a deferred batch may have changed their key, it saves the
- * changes of all lanes (the append streams of the log). deferred_batches.h describes the problem
- * and the method.
+ * A batch is an atomic change of several keys, whose records go to several *lanes*, the append
+ * streams of the log. A buffered record survives a kill only once it is *saved* in a file. A batch
+ * is *deferred* if it is already visible, but its caller has not saved it yet with
+ * goblin_list_changes.
+ *
+ * Suppose that such a batch sets A and B, and a conditional put then replaces A. If only A's lane
+ * were saved, recovery would reject the incomplete batch but keep the put that relied on it. So
+ * conditional writes, deletes and metadata updates call this file first.
+ *
+ * Each deferred batch has a rising *serial number*, which it leaves in its lanes under the hash of
+ * each key. All batches up to `protected_serial` are known to be saved. If the number for a key is
+ * higher, this file saves all lanes. deferred_batches.h has the invariant and the results.
  */
 #include "engine/log/deferred_batches.h"
 
@@ -14,6 +21,7 @@
 #include "engine/log/shadows.h"
 #include "engine/log/write_through.h"
 
+/* Raises `protected_serial` to `serial`, unless another thread has raised it further. */
 void gb_deferred_batches_cover(struct goblin *store, uint64_t serial)
 {
     _Atomic uint64_t *protected_serial = &store->batches.protected_serial;
@@ -43,8 +51,8 @@ int gb_deferred_batches_protect(struct gb_lane *lane, uint64_t hash, bool nowait
         return 0;
     }
     if (nowait) {
-        /* The lanes may have been saved one by one. With `nowait`, this call only checks for
-         * that. */
+        /* The caller must not wait. With `nowait`, goblin_list_changes saves nothing: it succeeds
+         * if every lane happens to be saved already, and returns -EAGAIN otherwise. */
         return goblin_list_changes(store, true);
     }
     const uint64_t last_serial = atomic_load(&store->batches.last_serial);

@@ -1,9 +1,17 @@
 /*
- * Decides how a nearly full store shares its last free segments, the *reserve*. A delete must
- * append a record before it frees anything, so a part of the reserve is kept for deletes. Changes
- * that add no live data, such as an overwrite with a shorter value, may use the rest. The lanes
- * (the append streams of the log) ask here before such an append, and the cleaner thread asks when
- * to *compact* a lane, that is, to copy its segments even for a small gain. lane_reserve.h
+ * Decides how a nearly full store shares its last free segments (the files of its log), which are
+ * called the *reserve*. The log is appended to in several *lanes*, each with one open segment. The
+ * *cleaner* is the background thread that frees segments by copying their live records.
+ *
+ * A delete must append a record before it frees anything, so one part of the reserve is kept for
+ * deletes: a segment for each lane and one for the cleaner, or fewer in a small store. A lane whose
+ * open segment is at least half unused is *supplied*, and does not need its segment. Changes that
+ * add no live data, such as an overwrite with a shorter value, may append only while deletes keep
+ * their part. For example, if that part is 5 segments and 3 are free, such a change may fill its
+ * lane's segment beyond half only if 2 other lanes are supplied.
+ *
+ * The option `shrink_reserve` adds a second part for those changes. Before it runs out, the cleaner
+ * *compacts* a lane, that is, copies its oldest segments even for a small gain. lane_reserve.h
  * describes the method.
  */
 #include "engine/log/lane_reserve.h"
@@ -22,16 +30,19 @@ uint32_t gb_lane_reserve_for_deletes(const struct goblin *store)
                             store->lane_count + 1);
 }
 
-/* Returns the bytes by which copying the whole log may lengthen it: the entries in the segments'
- * summaries can grow, and syncs add padding. */
+/* Returns the bytes by which copying the whole log may lengthen it. An object's entry in a
+ * *summary*, a segment's list of its records, can grow when the object moves, and syncs add
+ * padding. */
 static uint64_t copy_growth_bytes(struct goblin *store)
 {
     return gb_catalog_count(store) * GB_PACKING_FIELD_BYTES +
            (uint64_t)gb_segments_usable_count(&store->segments) * GB_BLOCK;
 }
 
-/* The growth of a copy counts twice, because a compaction allows for it even after it has
- * happened. */
+/* Returns the second part of the reserve, in segments. It has an open segment for each lane and one
+ * more, and the bytes by which the log can grow without new data: through a copy, and through an
+ * expiry for each object that has none. The growth of a copy counts twice, because a compaction
+ * allows for it even after it has happened. */
 uint32_t gb_lane_reserve_for_shrinking(struct goblin *store)
 {
     if (!gb_budget_has_shrink_reserve(store)) {
@@ -57,6 +68,8 @@ static bool is_supplied_after(const struct gb_lane *lane, uint64_t bytes)
            lane->position + lane->summary_len + bytes <= lane->store->segments.segment_bytes / 2;
 }
 
+/* Publishes whether the lane is supplied. If a writer has just opened a segment from the reserve,
+ * also records that segment's *generation*, the sequence number at which it was opened. */
 void gb_lane_reserve_update(struct gb_lane *lane)
 {
     atomic_store_explicit(&lane->reserve.supplied, is_supplied_after(lane, 0),
@@ -89,6 +102,10 @@ bool gb_lane_reserve_allows(const struct gb_lane *lane, uint64_t need)
     return is_supplied_after(lane, need) || has_spare_segment(lane);
 }
 
+/* Returns the generation below which the lane's segments should be compacted, or 0 for none.
+ * Compaction is due when the free segments are down to the deletes' part and the growth of a copy.
+ * It ends at the last segment that a writer took from the reserve, so it does not copy its own
+ * output. */
 uint64_t gb_lane_reserve_compaction_end(const struct gb_lane *lane)
 {
     struct goblin *store = lane->store;
@@ -104,6 +121,9 @@ uint64_t gb_lane_reserve_compaction_end(const struct gb_lane *lane)
                : 0;
 }
 
+/* Returns whether the free segments and the rest of the lane's open segment can take the copy of
+ * one whole segment and `growth_bytes` more. If so, holds the `excess` by which that copy may be
+ * longer than a segment. */
 bool gb_lane_reserve_begin_move(struct gb_lane *lane, uint64_t growth_bytes, uint64_t gap_bytes)
 {
     struct gb_segments *segments = &lane->store->segments;
@@ -130,6 +150,8 @@ void gb_lane_reserve_end_move(struct gb_lane *lane)
     }
 }
 
+/* Seals (closes) the lane's open segment if at least 1/16 of a segment is garbage in it, because
+ * the cleaner can collect only sealed segments. */
 void gb_lane_reserve_seal_garbage(struct gb_lane *lane)
 {
     GB_ASSERT_LOCKED(&lane->lock);

@@ -9,23 +9,26 @@
  * no space for deletes, which must append a record too.
  *
  * Method: A lane is *supplied* while half of its open segment is unused. Every other lane needs a
- * free segment for its deletes. An append with GB_PRIORITY_SHRINK waits unless all lanes keep that
- * space, and meanwhile the cleaner also collects segments with little garbage.
+ * free segment for its deletes. A change that adds no live data appends with GB_PRIORITY_SHRINK,
+ * and waits unless all lanes keep that space. Meanwhile the cleaner also collects segments with
+ * little garbage.
  *
- * With the option `shrink_reserve`, puts leave further segments free. Before those run out, the
- * cleaner *compacts* a lane: it moves the oldest segments whatever they gain, which folds metadata
- * updates into their objects and gathers thin garbage. A change whose lane has opened a new segment
- * since it was last found full first waits like a plain append (write/growth.h), so it cannot
- * outrun the cleaner.
+ * With the option `shrink_reserve`, the reserve has a second part, for those changes. Before that
+ * part runs out, the cleaner *compacts* a lane: it moves the oldest segments however little they
+ * gain, which merges metadata updates into their objects and frees thinly spread garbage. If a lane
+ * has opened a new segment since it was last found full, a change first waits for the cleaner like
+ * an ordinary put (write/growth.h). So changes cannot use the reserve faster than the cleaner
+ * refills it.
  *
- * The further segments are missing if the store was filled without the option, or deletes have
- * taken them. While a change waits, a compaction then borrows the deletes' part of the reserve,
- * provided that it has the space to finish and will return more than it took.
+ * The second part is missing if the store was filled without the option, or deletes have taken it.
+ * While a change waits, a compaction then borrows the deletes' part, provided that it has the space
+ * to finish and will return more than it took.
  *
- * Invariants: Among writers other than deletes, only an append with GB_PRIORITY_REWRITE takes the
- * deletes' part. It makes a long value dead, which the cleaner can collect once no open segment
- * holds it. Unless a change waits, compaction passes over the log at most once for each segment
- * that a writer takes from the reserve.
+ * Invariants: Among writers other than deletes, only the overwrite of a long value
+ * (GB_PRIORITY_REWRITE) takes the deletes' part. That is safe because the old value becomes
+ * garbage, which the cleaner can collect once no open segment holds it. Unless a change waits,
+ * compaction passes over the log at most once for each segment that a writer takes from the
+ * reserve.
  */
 #ifndef GB_ENGINE_LANE_RESERVE_H
 #define GB_ENGINE_LANE_RESERVE_H

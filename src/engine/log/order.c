@@ -1,10 +1,15 @@
 /*
- * Implements ordered changes (GOBLIN_IN_ORDER), of which a crash keeps one only together with all
- * earlier ones. Puts, deletes and batches call this file while they append such a change. The
- * change is stored as a batch, an atomic group of records, and its first record gives the distance
- * to the previous ordered batch, its *predecessor*. That link is needed only until the predecessor
- * is *settled*, which means known to be complete on disk. order.h describes the method, and
- * batches_recover.c checks the links after a crash.
+ * Implements ordered changes (GOBLIN_IN_ORDER): a crash keeps such a change only if it keeps all
+ * earlier ordered changes. Puts, deletes and batches call this file while they append one. The log
+ * has several *lanes*, or append streams, and a power loss can keep a later record in one lane but
+ * lose an earlier record in another.
+ *
+ * So each ordered change is stored as a *batch*, an atomic group of records that is numbered with
+ * the sequence number of its first record (the field `link`). That record also gives the distance
+ * to the previous ordered batch, its *predecessor*. For example, if batch 1000 follows batch 990,
+ * it stores the distance 10, and recovery (batches_recover.c) rejects it if a crash has lost batch
+ * 990. The distance is needed only until the predecessor is *settled*, which means synced and
+ * recorded as complete. order.h has the invariants.
  */
 #include "engine/log/order.h"
 
@@ -68,8 +73,9 @@ void gb_order_mark(struct goblin *store, struct gb_record *record, uint32_t memb
     GB_ASSERT(predecessor < record->link);
     struct gb_membership membership = {.members = members, .is_ordered = true};
     if (predecessor != 0) {
-        /* The limit applies only if the predecessor could not be settled. A crash then undoes this
-         * change, unless it has been settled by then. */
+        /* The distance exceeds GB_DISTANCE_MAX only if gb_order_prepare could not settle the
+         * predecessor. The stored distance is then wrong, so a crash undoes this change unless it
+         * has been settled by then. */
         membership.distance = (uint32_t)gb_min(record->link - predecessor, GB_DISTANCE_MAX);
     }
     gb_record_set_membership(record, membership);
@@ -81,6 +87,9 @@ void gb_order_advance(struct goblin *store, uint64_t batch)
     atomic_store(&store->batches.last_ordered, batch);
 }
 
+/* Commits a batch of one record, and makes it the next change's predecessor. If the options call
+ * for it, the change is also protected from a kill of the process (pending.h). Returns the number
+ * of the write buffer that holds the record, as gb_lane_commit does. */
 uint64_t gb_order_commit(struct gb_lane *lane, struct gb_append *append, uint64_t sequence,
                          enum goblin_durability durability)
 {
@@ -102,6 +111,9 @@ uint64_t gb_order_commit(struct gb_lane *lane, struct gb_append *append, uint64_
     return serial;
 }
 
+/* Makes the predecessors as safe as the change, before the change is acknowledged. They may be in
+ * any lane, so all lanes are written or synced, or their buffered changes are saved from a kill by
+ * goblin_list_changes. With `defer_listing`, a `nowait` caller makes that call itself. */
 int gb_order_finish(struct goblin *store, enum goblin_durability durability, bool nowait)
 {
     if (gb_put_durability(store, durability) > GOBLIN_DURABILITY_NONE) {
@@ -115,6 +127,9 @@ int gb_order_finish(struct goblin *store, enum goblin_durability durability, boo
     return goblin_list_changes(store, false);
 }
 
+/* Settles the ordered changes that recovery has accepted after a kill. The range that shows which
+ * of them were saved (saved_order.h) starts again in this run, so the next recovery cannot use
+ * it. */
 void gb_order_settle_recovered(struct goblin *store)
 {
     if (store->pending.blocks.old_last_saved > atomic_load(&store->batches.settled)) {
@@ -172,6 +187,10 @@ static void forget_streams(struct goblin *store, const struct gb_ordered_streams
     gb_order_unlock(store);
 }
 
+/* Prepares for the freeing of a segment with extents. Recovery would take a stream without its
+ * extents for incomplete, and reject all ordered changes after it. So the streams are settled
+ * first. If that fails, each gets a STANDIN record instead, provided that the ring still has them
+ * all. */
 int gb_order_release_extents(struct gb_lane *lane)
 {
     struct goblin *store = lane->store;

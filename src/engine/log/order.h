@@ -3,17 +3,17 @@
  * earlier ordered changes. The write path calls gb_order_prepare, commits the change under the
  * order lock, and then calls gb_order_finish.
  *
- * Problem: A change may refer to an earlier one, as the root object of a large Redis collection
- * does to its tables. Their records are in different *lanes*, the append streams into which the log
- * is divided by key hash, and a power loss can keep any subset of them. A sync between the two
- * changes would make the caller wait.
+ * Problem: A change may refer to an earlier one. For example, a large Redis collection is written
+ * as several objects with its elements, and then one object that refers to them. Their records are
+ * in different *lanes*, the append streams into which the log is divided by key hash, and a power
+ * loss can keep any subset of them. A sync between the changes would make the caller wait.
  *
  * Method: Each ordered change is a *batch* (batches.h), a group of records that recovery accepts
  * entirely or not at all; mostly it has one record. Its first record names the ordered batch before
  * it, its *predecessor*. Recovery accepts the batch only if the predecessor is accepted or
  * *settled* (recorded as complete after a sync), or if only damage can explain its absence
- * (saved_order.h). Everything else follows from the rules for batches: no record that an ordered
- * change has replaced is wiped before all lanes are synced.
+ * (saved_order.h). Everything else follows from the rules for batches: garbage collection frees
+ * no record that an ordered change has replaced before all lanes are synced.
  *
  * Invariants:
  * - `order_lock` is held from before a change draws its sequence number until its record is marked
@@ -42,9 +42,9 @@ static inline bool gb_order_is_wanted(const struct goblin_put_options *options)
  * Returns 0 or an error, which with `nowait` is -EAGAIN. */
 int gb_order_prepare(struct goblin *store, bool nowait);
 
-/* Returns the durability that decides whether an ordered change is protected from a kill. With
- * shadow blocks it always is, because a successor may be acknowledged before its call has
- * returned. */
+/* Returns the durability that decides whether an ordered change must be protected from a kill. With
+ * shadow blocks that is GOBLIN_DURABILITY_NONE, so it always is protected, because a later ordered
+ * change may be acknowledged before this one's call has returned. */
 static inline enum goblin_durability gb_order_protection(const struct goblin *store,
                                                          enum goblin_durability durability)
 {
@@ -69,8 +69,9 @@ uint64_t gb_order_commit(struct gb_lane *lane, struct gb_append *append, uint64_
  * itself. Returns 0 or an error. */
 int gb_order_finish(struct goblin *store, enum goblin_durability durability, bool nowait);
 
-/* Settles the ordered changes that recovery has accepted after a kill. The next recovery could no
- * longer tell that one of them is missing by damage (saved_order.h). */
+/* Settles the ordered changes that recovery has accepted after a kill. If one of them was damaged,
+ * the next recovery could no longer tell that from a loss in the crash (saved_order.h), and would
+ * reject the changes after it. */
 void gb_order_settle_recovered(struct goblin *store);
 
 /* Remembers the record of an ordered stream. Hold `order_lock`, unless the store is being

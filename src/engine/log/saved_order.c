@@ -1,9 +1,16 @@
 /*
- * Writes two numbers to the file BLOCKS: the first and the last batch number of the ordered changes
- * (order.h) that are known to survive a kill of the process. Recovery uses this range to tell a
- * damaged change from one that was never saved. goblin_list_changes extends the range, and it
- * starts again at each open and whenever written data may have been lost. saved_order.h gives the
- * reasons.
+ * Records which ordered changes are known to survive a kill of the process. *Ordered changes*
+ * (order.h) have rising numbers, and recovery normally rejects one if the previous one is missing.
+ * With the option `kill_safe`, buffered changes are *saved* in the file BLOCKS, and this file
+ * writes two numbers there: the first and the last of a range of changes that have all been saved.
+ *
+ * Recovery uses the range to tell a damaged change from one that was never saved. For example, if
+ * the range is 100 to 200 and change 150 is missing after a kill, then 150 was damaged, and the
+ * changes after it are still accepted.
+ *
+ * goblin_list_changes extends the range. It starts again at each open, and whenever written data
+ * may have been lost. The lock of the first lane's saved copies (`shadows.lock`) guards it.
+ * saved_order.h has the invariants.
  */
 #include "engine/log/saved_order.h"
 
@@ -11,6 +18,7 @@
 
 #include "engine/format/format_shadow.h"
 
+/* Writes one number to the file BLOCKS, and returns whether that has succeeded. */
 static bool write_word(struct goblin *store, uint64_t position, uint64_t value)
 {
     const uint64_t word = htole64(value);
@@ -18,6 +26,8 @@ static bool write_word(struct goblin *store, uint64_t position, uint64_t value)
            gb_blocks_file_write(store, position, &word, sizeof(word));
 }
 
+/* Empties the range by moving its start past all existing changes. `has_range` shows whether the
+ * file has the current start; if not, gb_saved_order_extend writes the start before the end. */
 void gb_saved_order_restart(void *store)
 {
     struct goblin *own = store;

@@ -1,11 +1,18 @@
 /*
  * Copies buffered records to the file BLOCKS, so that they survive a kill of the process (the
- * option `kill_safe`). Each lane, an append stream of the log, collects records in a few *write
- * blocks* in memory, and each write block has a copy in the file, its *shadow block*. Two counters
- * of each shadow block, which only rise, track the copying: a change advances `wanted` under the
- * lane's lock, and any thread may then copy the new bytes and advance `saved`. The file begins with
- * a table that has an entry for each shadow block, with its length and its place in the log.
- * shadows.h describes the method.
+ * option `kill_safe`): the page cache keeps the file's bytes without any sync. Each lane, an append
+ * stream of the log, collects records in a few *write blocks* in memory, and each write block has a
+ * copy in the file, its *shadow block*. The file begins with a table that has an entry for each
+ * shadow block, with its length and its place in the log.
+ *
+ * Two byte counters of each shadow block track the copying. A change advances `wanted` under the
+ * lane's lock, and any thread may then *save* the new bytes, that is, copy them and advance
+ * `saved`. The counters only rise, and `start` is their value at the beginning of the block's
+ * present use. For example, with `start` 5000, `saved` 5200 and `wanted` 5300, the block's bytes
+ * 200 to 299 still have to be copied.
+ *
+ * If a copy fails, the lane begins *write-through*, in which its changes wait for the drive
+ * instead. shadows.h has the invariants.
  */
 #include "engine/log/shadows.h"
 
@@ -26,6 +33,9 @@
 _Static_assert(GB_SHADOWS_MAX > GB_LANES_MAX * GB_LANE_BLOCKS_MAX,
                "each block has an entry, and one is left");
 
+/* Returns the size at which a write block is *cut*, that is, submitted to the drive although it may
+ * not be full. This limits the dirty pages of the file. For example, if they may take 4 MiB and
+ * there are 8 lanes, blocks are cut at 4 MiB / 8 / 2 = 256 KiB. */
 uint32_t gb_shadows_cut_bytes(const struct gb_lane *lane)
 {
     const struct goblin *store = lane->store;
@@ -48,6 +58,7 @@ void gb_shadows_open(struct goblin *store)
     }
 }
 
+/* Returns the index of the lane's block among all shadow blocks of the file. */
 static uint64_t number_in_file(const struct gb_lane *lane, unsigned block)
 {
     return (uint64_t)lane->number * lane->block_count + block;
@@ -71,7 +82,8 @@ static bool write_length(struct goblin *store, uint64_t entry_at, uint64_t len)
 }
 
 /* Copies the bytes [from, to) of the block to its shadow block, and returns whether that has
- * succeeded. */
+ * succeeded. A kill can come between any two writes. So the length is zeroed before the entry is
+ * reused, and is raised only after the bytes are in the file. */
 static bool write_shadow(struct gb_lane *lane, unsigned block, uint64_t from, uint64_t to)
 {
     struct goblin *store = lane->store;
@@ -105,6 +117,8 @@ bool gb_shadows_has_unsaved(const struct gb_lane *lane)
     return any;
 }
 
+/* Saves the wanted bytes of all the lane's blocks. `saved` advances even after a failure, because
+ * the lane has then been marked as having unprotected changes, which wait for the drive. */
 static void save_locked(struct gb_lane *lane)
 {
     GB_ASSERT_LOCKED(&lane->shadows.lock);
@@ -157,7 +171,7 @@ void gb_shadows_save_all(struct goblin *store)
 }
 
 /* Saves while the caller holds the lane's lock. The file system may block, so the lane is marked as
- * stalled meanwhile (lane_stall.c). */
+ * *stalled* meanwhile, which lets readers copy from its write blocks without that lock. */
 static void save_in_stall(struct gb_lane *lane)
 {
     gb_lane_stall_begin(lane);

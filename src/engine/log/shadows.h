@@ -35,8 +35,8 @@
 
 #include "engine/log/lane.h"
 
-/* Returns the fill at which the lane's blocks are cut; their size if the store keeps no shadow
- * blocks. */
+/* Returns the number of bytes at which the lane's blocks are cut; their full size if the store
+ * keeps no shadow blocks. */
 uint32_t gb_shadows_cut_bytes(const struct gb_lane *lane);
 
 /* Returns whether the record is too large for a shadow block. A value that is exactly as long as

@@ -13,6 +13,8 @@
 #include "engine/log/saved_order.h"
 #include "engine/log/shadows.h"
 
+/* Returns whether the options call for shadow blocks or a change list, but that file is not
+ * open. */
 static bool lacks_protecting_file(const struct goblin *store)
 {
     if (store->options.kill_safe) {
@@ -64,6 +66,10 @@ int gb_write_through_protect_deferred(struct gb_lane *lane, bool nowait)
     return write_unprotected(lane, nowait);
 }
 
+/* Protects the changes of all lanes; with `nowait`, only checks that none is left, or returns
+ * -EAGAIN. Afterwards it records that the ordered changes (saved_order.h) and the batches
+ * (deferred_batches.h) are safe. It reads their latest numbers before it saves, because a change
+ * that is made during the call may be missed. */
 int goblin_list_changes(struct goblin *store, bool nowait)
 {
     if (gb_store_is_inherited(store)) {

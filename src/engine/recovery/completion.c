@@ -1,10 +1,20 @@
 /*
  * Restores the records that were still buffered when the process was killed. With the option
- * `kill_safe`, each write buffer has a copy in the file BLOCKS, its *shadow block*. During an open,
- * this file reads each shadow block into a range of its segment's *overlay*: bytes in memory that
- * reads see in place of those in the segment file. After recovery has succeeded, it writes the
- * overlays to the segments, and then empties BLOCKS. completion.h explains the order of these three
- * steps.
+ * `kill_safe`, each write buffer has a copy in the file BLOCKS, its *shadow block*. A table at the
+ * start of BLOCKS shows where in which *segment*, or file of the log, each one belongs. An open
+ * takes three steps:
+ *
+ * 1. gb_completion_load reads each shadow block into a range of its segment's *overlay*: bytes in
+ * memory that reads see in place of those in the file. Only records with correct checksums are
+ * kept.
+ *
+ * 2. After recovery has succeeded, gb_completion_write writes the overlays to the segments and
+ * syncs them.
+ *
+ * 3. gb_completion_discard_shadows empties BLOCKS.
+ *
+ * Nothing is written before step 2, because until then the open may be refused, and BLOCKS may hold
+ * the only copy of acknowledged changes. completion.h has the invariants.
  */
 #include "engine/recovery/completion.h"
 
@@ -127,6 +137,8 @@ static int cut_range(struct gb_segment_reader *reader, struct gb_segment_overlay
     return rc == GOBLIN_ECORRUPT || rc == -ENODATA || reader->bad_block ? 0 : rc;
 }
 
+/* Keeps only the verified records of the segment's overlay. A segment with a *footer*, which is
+ * written after all its records are on disk, needs no overlay at all. Returns 0 or an error. */
 static int verify_overlay(struct goblin *store, struct gb_segment *segment)
 {
     struct gb_segment_reader reader;
@@ -225,6 +237,7 @@ static int empty_file(struct goblin *store, const struct gb_drive *drive)
     return rc;
 }
 
+/* Makes the drive's file BLOCKS and its directory entry durable, if the file exists. */
 static int sync_file(struct goblin *store, const struct gb_drive *drive)
 {
     struct gb_file *file = NULL;
@@ -298,7 +311,7 @@ int gb_completion_write(struct goblin *store)
     }
     retain_file(store, rc);
     /* From now on the store counts the shadow blocks' records as durable, and lists them in
-     * checkpoints. */
+     * checkpoints (saved copies of the index). So BLOCKS must survive a power loss too. */
     rc = 0;
     for (unsigned i = 0; rc == 0 && i < store->drive_count; i++) {
         rc = store->drives[i].missing ? 0 : sync_file(store, &store->drives[i]);
