@@ -80,6 +80,8 @@ static bool lock_with_timeout(pthread_mutex_t *mutex)
     return false;
 }
 
+/* Turns on write-through for the lane, and waits until the drive has all its records. Returns 0,
+ * -EDEADLK if the lane stays locked, or the error of a write. */
 static int save_lane(struct gb_lane *lane)
 {
     /* Write-through also stops the other threads from keeping the lock busy. */
@@ -92,6 +94,8 @@ static int save_lane(struct gb_lane *lane)
     return gb_lane_written(lane, gb_lane_serial(lane));
 }
 
+/* Saves every lane, even after one has failed, and then makes the calls of goblin_group_clear
+ * durable. An error can only be logged. `has_begun` keeps write-through from ending again. */
 static void save_store(struct goblin *store)
 {
     int error = 0;

@@ -1,14 +1,19 @@
 /*
- * Opens a store for a check or a resize. Those tools need its index, but serve no clients, so they
- * leave out the second half of a normal open (open.c).
+ * Opens a store for an offline check or a resize. Those tools need the store's index, but serve no
+ * clients.
+ *
+ * A normal open (open.c) has two halves. The first *loads* the store: it opens the files and
+ * rebuilds the index from them, which includes the recovery after a crash. The second prepares for
+ * clients: it sets up the statistics of hits, and the files that protect buffered changes from a
+ * kill of the process. This header offers the first half alone.
  */
 #ifndef GB_ENGINE_OPEN_H
 #define GB_ENGINE_OPEN_H
 
 #include "engine/core/store.h"
 
-/* Like gb_store_open, but only recovers and repairs the store. The store then keeps no statistics
- * of hits, and does not protect buffered changes from a kill of the process.
+/* Loads the store into *out, and starts no background threads. `io` is the backend for all access
+ * to files. Returns GOBLIN_OK, or a negative error that is explained in `error`, which may be NULL.
  * Owns: io, on success and on failure. */
 int gb_store_load(struct goblin **out, const struct goblin_options *options, struct gb_io *io,
                   struct goblin_error *error);

@@ -1,11 +1,17 @@
 /*
  * Pins blocks of the arena, the memory that holds keys and cached bytes, so that they are not
- * reused while a reader uses them.
+ * reused while a reader uses them. A reader finds an object inside an RCU read-side section, and
+ * pins its block to keep using the bytes after that section. A *place* is a byte offset in the
+ * arena.
  *
  * There are two kinds of pin. A pin in a *slot* is counted in a small table that belongs to one
- * reader, so it causes no traffic between cores. A *shared* pin is counted atomically in the block,
- * and is the fallback when no slot can be used. Both kinds count against one limit, a quarter of
- * the arena's blocks. arena_pins.h has the full method and its invariants.
+ * reader, so it causes no traffic between cores. A thread that wants to empty or free a block
+ * *scans* all readers' slots first. A *shared* pin is counted atomically in the block. It is used
+ * when no slot is available, and for a *span*, the memory of one object that is larger than a
+ * block.
+ *
+ * Both kinds count against one limit, a quarter of the arena's blocks, because pinned memory cannot
+ * be freed. arena_pins.h has the full method and its invariants.
  */
 #include "engine/index/arena_pins.h"
 
@@ -90,7 +96,9 @@ static unsigned find_slot(const struct gb_pin_slots *slots, uint32_t block)
 }
 
 /* Returns how many slots each reader may fill now. All readers together get up to half of the limit
- * on pinned blocks. They get none while the shared pins leave less than those slots would need. */
+ * on pinned blocks. They get none while the shared pins leave less than those slots would need. For
+ * example, with a limit of 40 blocks, 8 readers get 2 slots each, or none while shared pins hold
+ * more than 24 blocks. */
 static unsigned usable_slots(const struct gb_arena *arena)
 {
     const uint32_t limit = pinned_max(arena);
@@ -135,6 +143,8 @@ uint32_t gb_arena_pins_count(const struct gb_arena *arena)
     return count;
 }
 
+/* Stamps each block that is in a slot with the number of this scan. Older stamps need no clearing,
+ * because only the latest number counts as pinned. */
 void gb_arena_pins_scan_locked(struct gb_arena *arena)
 {
     GB_ASSERT_LOCKED(&arena->lock);
@@ -166,6 +176,7 @@ static void unpin_shared(struct gb_arena *arena, struct gb_block *block)
     }
 }
 
+/* Takes a shared pin. Returns false if that would exceed the limit on pinned blocks. */
 static bool pin_shared(struct gb_arena *arena, struct gb_block *block)
 {
     uint32_t pins = atomic_fetch_add_explicit(&block->pins, 1, memory_order_acquire);

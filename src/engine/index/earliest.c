@@ -16,7 +16,7 @@
  * accesses are sequentially consistent, so a concurrent note either sees the cleared node and
  * lowers it, or is seen in the child.
  *
- * Invariants: Between calls, no node has a later time than any of its children.
+ * Invariant: Between calls, no node has a later time than any of its children.
  */
 #include "engine/index/earliest.h"
 
@@ -30,7 +30,9 @@
 #define FANOUT 16u
 #define NEVER  INT64_MAX
 
-/* Sets the numbers of inner nodes and of regions. Returns how many regions the memory calls for. */
+/* Sets the numbers of inner nodes and of regions. The regions are rounded down so that every inner
+ * node has FANOUT children. Returns their number before that rounding, which only seeds the random
+ * choice. */
 static uint64_t set_sizes(struct gb_earliest *earliest, uint64_t memory_bytes)
 {
     uint64_t regions = gb_min(gb_max(memory_bytes / GB_EARLIEST_REGION_BYTES, FANOUT), INT32_MAX);

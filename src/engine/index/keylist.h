@@ -11,6 +11,9 @@
  * low seven bits with the top bit set, then the remaining bits. The payload is a 4-byte child
  * number in an inner node. In a leaf it is empty, or a *value*, whose first byte is its length.
  *
+ * For example, "apple", "apply" and "bee" are stored as (0, 5, "apple"), (4, 1, "y") and (0, 3,
+ * "bee"), each followed by its payload.
+ *
  * Keys are compared as unsigned bytes, and a prefix sorts before the keys that begin with it. The
  * first key may be empty. Entries are identified by their byte offset from the start of the key
  * list.

@@ -1,8 +1,9 @@
 /*
- * Finds the expired keys of a key map (keymap.h), the B+tree in which the packed index keeps its
- * keys. The search for expired objects keeps the earliest expiry of each *region* of an index, and
- * visits only the regions whose time has passed (earliest.h). This file defines the regions of a
- * key map, *notes* expiries for them, and visits them.
+ * Finds the expired keys of a *key map* (keymap.h), the B+tree that holds all keys in the more
+ * compact of the store's two indexes. The search for expired objects divides the keys into small
+ * sets called *regions*. It keeps the earliest expiry of each, and visits only the regions whose
+ * time has passed (earliest.h). This file defines the regions of a key map, and visits them. It
+ * also *notes* each expiry, which lowers the region's time if the expiry is earlier.
  *
  * Problem: If regions were ranges of keys, their bounds would have to be stored, and to follow the
  * keys as they change.
@@ -18,8 +19,8 @@
 #include "engine/index/keymap_internal.h"
 #include "engine/util/steps.h"
 
-/* Nodes are allocated in *units* (keypages.h), and numbered by their first. A range has this
- * many. */
+/* Nodes are allocated in *units* of 512 bytes (keypages.h), and a node's number is that of its
+ * first unit. This is the number of units in a range. */
 #define REGION_UNITS (GB_EARLIEST_REGION_BYTES / GB_KEYPAGES_UNIT)
 
 _Static_assert(GB_KEYPAGES_UNITS_MAX % REGION_UNITS == 0,
@@ -66,6 +67,8 @@ static void visit_leaf(struct gb_keymap *map, struct gb_keynode *leaf,
     gb_keymap_note_expiry(map, leaf, next_ms);
 }
 
+/* Notes the expiries of a node again after it has received entries or moved. Only leaves (level 0)
+ * have any. */
 void gb_keymap_note_node(struct gb_keymap *map, uint32_t number)
 {
     struct gb_keynode *node = gb_keytree_node(&map->tree, number);
@@ -104,6 +107,7 @@ static void visit_range(struct gb_keymap *map, uint32_t first, struct gb_region_
     }
 }
 
+/* Visits every range of the region. The caller holds the map's lock in shared mode. */
 void gb_keymap_visit_region_shared(struct gb_keymap *map, struct gb_region_visit *visit)
 {
     uint64_t end = (uint64_t)atomic_load(&map->tree.pages.words_used) * GB_KEYPAGES_UNITS_MAX;

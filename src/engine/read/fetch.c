@@ -2,7 +2,8 @@
  * Implements goblin_fetch, which loads a value for a thread that has no reader of its own. A
  * *reader* (struct goblin_reader) holds the buffers and the I/O queue for reads, and serves one
  * thread at a time. The store keeps a pool of readers, and each call borrows one for as long as its
- * load takes. fetch.h gives the pool's limits.
+ * load takes. The pool grows on demand, and a call waits if all readers are busy and no more may be
+ * added.
  */
 #include "engine/read/fetch.h"
 
@@ -39,6 +40,8 @@ void gb_fetch_pool_drain(struct goblin *store)
     (void)pthread_mutex_unlock(&pool->lock);
 }
 
+/* Returns whether a pool of `count` readers may grow. The first reader is always allowed, and
+ * further ones while all together stay within the pool's share of the memory. */
 static bool may_add_reader(struct goblin *store, unsigned count)
 {
     const struct goblin_reader_options options = {.requests = REQUESTS};

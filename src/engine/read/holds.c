@@ -1,10 +1,17 @@
 /*
  * Releases held chunks, for goblin_release. A get delivers its value to a callback in chunks, and
- * the callback may *hold* a chunk to keep its bytes valid after it has returned. The hold is a
- * number that encodes the kind of memory and which piece of it (gb_hold_token):
- * - GB_HOLD_BLOCK: a pinned block of the arena, the memory in which the store keeps values;
- * - GB_HOLD_BUFFER: one of the reader's buffers for device reads;
- * - GB_HOLD_SMALL: the copy of a small value inside a get, which is not reused while it is held.
+ * the callback may *hold* a chunk to keep its bytes valid after it has returned. Gets and their
+ * buffers belong to a *reader*, one thread's handle for reads.
+ *
+ * A hold is the number `value * GB_HOLD_KINDS + kind`. The kind shows in which memory the chunk is,
+ * and the value which piece of that memory:
+ * - GB_HOLD_BLOCK: the *arena*, the memory in which the store keeps values. The value is an offset
+ *   in it, whose block is *pinned* so that it is not reused.
+ * - GB_HOLD_BUFFER: one of the reader's buffers for device reads. The value is its index.
+ * - GB_HOLD_SMALL: the copy of a small value inside a get. The value is the get's index, and the
+ *   get is not reused until its last hold is released.
+ *
+ * A second release of a hold is ignored, as far as it can be detected.
  */
 #include "engine/read/reader_internal.h"
 

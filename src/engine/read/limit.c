@@ -1,9 +1,17 @@
 /*
- * Sets and raises the *limit* of a get with GOBLIN_GET_LIMITED: the position in the object up to
- * which its *consumer*, the caller's request, wants data for now. get.c sets the first limit, and
- * the caller raises it with goblin_read_until. A get may also be doing a *promotion*, which reads
- * the object into RAM regardless of the limit. If the request has reached its limit by then, this
- * file ends the request and lets the get finish the promotion alone. limit.h has the invariants.
+ * Lets a caller read a large value only as fast as it can use it. A *get* is the engine's state for
+ * one read, and its *consumer* is the caller's request, which receives the value in chunks. With
+ * GOBLIN_GET_LIMITED, the get reads from the device only up to its *limit*. The limit starts after
+ * the first chunk, and the caller raises it with goblin_read_until, for example by as much as its
+ * socket will accept. A request that reaches its limit ends.
+ *
+ * Positions count from the start of the *payload*, the object's metadata followed by its value. The
+ * request is for the range [`start`, `end`), and the first `resident` bytes are in RAM. A limit
+ * inside the range is rounded down to GB_UNIT, the 16 KiB that one checksum covers.
+ *
+ * A get may also be doing a *promotion*, which reads the object into RAM regardless of the limit.
+ * If the request reaches its limit long before that is done, this file ends the request and lets
+ * the get finish the promotion alone. limit.h has the invariants.
  */
 #include "engine/read/limit.h"
 
@@ -15,7 +23,9 @@ void gb_limit_begin(struct gb_get *get)
     if (gb_limit_starts_closed(get->request)) {
         get->ahead.is_running = true;
     }
-    /* The limit starts after the first chunk. That chunk needs no device read if it is in RAM. */
+    /* If the first chunk is in RAM, or the request continues a transfer and so *starts closed*,
+     * nothing is read from the device yet. Otherwise one chunk is read. A range of at most one and
+     * a half chunks keeps its end as the limit. */
     if (get->start < get->resident || gb_limit_starts_closed(get->request)) {
         get->limit = get->start;
     } else if (get->end - get->start > chunk + chunk / 2) {
@@ -32,6 +42,8 @@ bool gb_limit_has_consumer(const struct gb_get *get)
     return get->request != NULL && get->request != &no_consumer;
 }
 
+/* Ends a request that has received everything up to its limit, so that it need not wait for a long
+ * promotion. A blocking call (`result` is set) always waits. */
 void gb_limit_release_consumer(struct gb_get *get)
 {
     const struct goblin_reader *reader = get->reader;
@@ -69,7 +81,9 @@ void goblin_read_until(struct goblin_reader *reader, struct goblin_request *requ
                      ? get->end
                      : gb_max(get->limit, gb_align_down(get->meta_len + offset, GB_UNIT));
     GB_DEV_ASSERT(get->start <= get->limit && get->limit <= get->end);
-    /* An error recurs when the next poll plans the reads. */
+    /* Start the newly allowed reads now, unless this is a callback or the request leaves that to
+     * the next poll. An error can be ignored here, because it recurs when that poll plans the
+     * reads. */
     if (!get->in_callback && (request->flags & GOBLIN_GET_LATER) == 0 && gb_tail_plan(get) == 0) {
         (void)reader->queue->io->ops->queue_submit(reader->queue);
     }

@@ -1,7 +1,9 @@
 /*
- * Implements goblin_peek and goblin_pin_version (<goblin/peek.h>), for threads that have no reader
- * and must not block. The first copies bytes of a value if they are in RAM. The second creates a
- * *pin*, a handle that keeps one version of a value readable after its key has changed.
+ * Implements goblin_peek and goblin_pin_version (<goblin/peek.h>), for threads that must not block
+ * and have no *reader*, the handle with buffers and an I/O queue that a normal get needs. The first
+ * copies bytes of a value if they are in RAM. The second creates a *pin*, a handle that keeps one
+ * version of a value readable after its key has changed. The caller names the version that it
+ * expects, and gets GOBLIN_CHANGED if the key has another.
  *
  * Both look up the key's *item*, its entry in the index, without a lock, and repeat the lookup if a
  * writer has interfered. Each call uses the item only within one RCU read-side section, which keeps
@@ -21,10 +23,11 @@ struct peeked_object {
     uint64_t hash;
     const struct gb_item *item;  /* may have expired */
     struct goblin_pin state;     /* its description, location and sequence */
-    struct gb_unpacked unpacked; /* holds the item if the packed index had to build one */
+    struct gb_unpacked unpacked; /* space for the item, if the index stores it in packed form */
 };
 
-/* Returns GOBLIN_OK, GOBLIN_MISS or GOBLIN_CHANGED. Call it inside the read-side section. */
+/* Looks the key up, and takes a consistent copy of its state. Returns GOBLIN_OK, GOBLIN_MISS, or
+ * GOBLIN_CHANGED for another version. Call it inside the read-side section. */
 static int find_version(struct goblin *store, struct goblin_slice key, uint64_t version,
                         struct peeked_object *out)
 {
@@ -46,6 +49,9 @@ static int find_version(struct goblin *store, struct goblin_slice key, uint64_t 
     return out->state.info.version == version ? GOBLIN_OK : GOBLIN_CHANGED;
 }
 
+/* Copies `len` bytes from `offset` of the value. The item holds the metadata and then the value's
+ * first bytes. Returns GOBLIN_OK, GOBLIN_CHANGED if the value is too short, or -EAGAIN if some of
+ * the bytes are only on disk. */
 static int copy_range(const struct peeked_object *found, uint64_t offset, void *to, size_t len)
 {
     const struct goblin_info *info = &found->state.info;
@@ -80,8 +86,8 @@ int goblin_peek(struct goblin *store, struct goblin_slice key, uint64_t version,
     if (rc < 0) {
         return rc;
     }
-    /* The statistics of the hottest keys normally sample accesses with the state of a reader.
-     * Without one, they count every get, and no other access. */
+    /* The statistics of the hottest keys normally sample the accesses, with a countdown that is
+     * kept in the reader. This call has no reader, so it samples every get, and no other access. */
     struct gb_hot_sampler sampler = {.skips_left = gb_usage_is_get(flags) ? 0 : INT32_MAX};
     const struct gb_usage usage = {store, &sampler, flags};
     struct peeked_object found;
@@ -115,9 +121,13 @@ int goblin_pin_version(struct goblin *store, struct goblin_slice key, uint64_t v
     rc = rc == GOBLIN_OK && state->info.size != size ? GOBLIN_CHANGED : rc;
     if (rc == GOBLIN_OK) {
         gb_store_export_info(store, &state->info);
+        /* Higher places are on disk. The generation shows later whether the segment file there has
+         * been reused. */
         if (state->place > GB_PLACE_RAM_READ) {
             state->generation = gb_segment_at(&store->segments, state->place)->generation;
         }
+        /* A streamed value is stored in pieces, its *extents*. Its item has a list of them, which
+         * begins with their number. */
         state->extent_count = gb_item_form(found.item) == GB_FORM_EXTENTS
                                   ? (uint32_t)gb_load_le64(gb_item_side(found.item))
                                   : 1;

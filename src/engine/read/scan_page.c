@@ -1,9 +1,13 @@
 /*
  * Finds the next keys of a scan in sorted order, when the store has no memory for a sorted copy of
  * all keys. scan.c then takes its keys from a *page*, a sorted array of the first keys in the rest
- * of the scan's range. To fill the page, this file walks the whole unordered index, keeps the best
+ * of the scan's range. To fill the page, this file walks the whole unordered index, keeps the first
  * keys so far in a heap of limited size, and finally sorts the heap. When the page is used up,
- * another walk selects the next. scan_page.h has the invariants.
+ * another walk selects the next.
+ *
+ * The heap's *root* is its last key in the scan's order, and is dropped when the page is too large.
+ * For example, if a page holds three keys and the walk finds d, b, e, a, c, then a displaces e, and
+ * c displaces d. scan_page.h has the invariants.
  */
 #include "engine/read/scan_page.h"
 
@@ -90,6 +94,8 @@ static bool is_in_range(const struct gb_scan *scan, struct goblin_slice key)
            (scan->high.len == 0 || gb_scan_compare(key, scan->high) < 0);
 }
 
+/* Handles one object of the walk: adds its key to the heap if it may belong in the page, and then
+ * drops roots until the page fits its limits again. */
 static void select_item(void *arg, struct gb_locked *locked, struct gb_item *item)
 {
     (void)locked;

@@ -1,4 +1,14 @@
-/* Counts evictions, and reports them to the application. */
+/*
+ * Removes evicted objects from the index, counts them, and reports them to the callback that the
+ * application has set with goblin_watch_evictions. The callers choose which objects to evict. An
+ * object's *item* is its entry in the index. The functions whose names end in `_locked` need the
+ * lock of the item's bucket, so an eviction is reported before its key can get a newer value.
+ *
+ * The file also tells its callers what the store's mode allows. A cache may evict any object, a
+ * volatile store only objects with an expiry, and store mode none. The objects that a volatile
+ * store must keep are called *lasting*. While `keeps_keys` is set, as it is for the target of a
+ * resize, nothing is evicted for lack of RAM. evict.h describes each function.
+ */
 #include "engine/core/residency/evict.h"
 
 #include <stdlib.h>
@@ -9,6 +19,7 @@
 #include "engine/core/memory/budget.h"
 #include "engine/core/store.h"
 
+/* The largest struct goblin_info that an application of another release may have, in bytes. */
 #define INFO_SIZE_MAX 1024u
 
 void gb_evict_init(struct gb_evictions *evictions)
@@ -56,6 +67,8 @@ static void call_resized(const struct gb_evictions *evictions, const struct gobl
     evictions->evicted(evictions->arg, &converted.eviction);
 }
 
+/* Calls the eviction callback, if there is one. The lock is held during the call, so a thread that
+ * has replaced the callback knows that the old one is no longer running. */
 static void notify_application(struct goblin *store, const struct goblin_eviction *eviction)
 {
     struct gb_evictions *evictions = &store->evictions;
@@ -97,6 +110,7 @@ double gb_evict_lasting_share(const struct goblin *store)
     return all > 0 ? (double)lasting / (double)all : 1;
 }
 
+/* Allocates the table of the keys that gets have recently missed. Its size is a power of two. */
 int gb_evict_remember_misses(struct goblin *store)
 {
     struct gb_recent_misses *misses = &store->evictions.recent_misses;
@@ -113,7 +127,11 @@ int gb_evict_remember_misses(struct goblin *store)
     return 0;
 }
 
-/* Nobody asks for a part (base/parts.h) before it exists, but it must last as long as its owner. */
+/* Returns the initial *heat* of an object with a new key: its encoded access count, which decides
+ * whether a cache keeps it. If no get has recently missed the key, the object is *unasked*. It is
+ * probably an upload that will be read only once, so its first read does not protect it from
+ * eviction. A *part*, a hidden object with a piece of a large value (base/parts.h), is never
+ * unasked: no get misses it beforehand, but it must last as long as the rest of the value. */
 uint8_t gb_evict_heat_of_new_key(const struct goblin *store, struct goblin_slice key, uint64_t hash)
 {
     const bool is_asked =
@@ -121,6 +139,8 @@ uint8_t gb_evict_heat_of_new_key(const struct goblin *store, struct goblin_slice
     return (uint8_t)(is_asked ? 0 : GB_HEAT_UNASKED);
 }
 
+/* Removes the item from the index, and records why it has left, so that the statistics can explain
+ * later misses of its key. If the object has expired, that takes the place of `cause`. */
 bool gb_evict_forget_locked(struct goblin *store, struct gb_locked *locked,
                             const struct gb_item *item, enum gb_absence cause)
 {

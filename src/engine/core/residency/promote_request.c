@@ -1,15 +1,23 @@
 /*
- * Promotion requests: the maintenance thread frees memory for one hot object at a time (ADR 33).
+ * Frees memory in the background for one frequently read object at a time, so that it can be
+ * *promoted*, that is, held in RAM completely (ADR 33).
+ *
+ * Terms: The *arena* is the memory for keys and values, and is divided into blocks. Each object has
+ * an *item* there, with its key and some of its bytes. The *clock hand* is a cursor that frees a
+ * block by walking its items: it shortens those of little *worth* (device time saved per byte of
+ * RAM), and the other bytes *survive*. A *demand* tells the hand what it may cut.
  *
  * Problem: Promoting a large object may require freeing megabytes, which is too slow for a read on
  * an event loop.
  *
- * Method: The read records a *promotion request* and returns. The maintenance thread then moves the
- * clock hand and shortens items that are worth less than the object. Other promotions leave the
- * requested blocks free, and the object's next read takes them.
+ * Method: The read records a *promotion request* for a number of blocks, and returns. The store's
+ * maintenance thread then moves the clock hand and shortens items that are worth less than the
+ * object. Other promotions leave the requested blocks free, and the object's next read takes them.
  *
  * Invariants: There is at most one request, and it changes only under the residency lock. A request
- * expires after EXPIRY_MS, or when too many bytes have proved more valuable than the object.
+ * expires after EXPIRY_MS, or when too many bytes have proved more valuable than the object. For
+ * example, a request for 3 blocks is given up once more than 8 × (3 + 1) blocks of bytes have
+ * survived.
  */
 #include "base/assert.h"
 #include "engine/core/residency/residency_internal.h"
@@ -26,6 +34,7 @@ static int64_t request_age_ms(struct goblin *store)
     return age < 0 ? EXPIRY_MS : age; /* negative: the clock was set back */
 }
 
+/* Returns whether a new request may be made: there is none, or it is old enough to be replaced. */
 bool gb_promote_request_is_vacant(struct goblin *store)
 {
     GB_ASSERT_LOCKED(&store->residency.lock);
@@ -70,7 +79,8 @@ static bool walk_for_request(struct goblin *store)
     struct gb_residency *residency = &store->residency;
     struct gb_promote_request *request = &residency->promote_request;
     if (request->survivor_limit_bytes < 0 || request_age_ms(store) >= EXPIRY_MS) {
-        /* `made` stays set, so the next request must wait. */
+        /* The request expires. `made` stays set, so no new request is accepted until this one is
+         * EXCLUSIVE_MS old. */
         atomic_store(&request->blocks, 0);
     }
     if (atomic_load(&request->blocks) == 0 ||
@@ -83,12 +93,15 @@ static bool walk_for_request(struct goblin *store)
         return false;
     }
     gb_residency_finish_block(store, &demand);
-    /* The hand never copies a span, so a surviving span counts as one block at most. */
+    /* A *span* is the separate memory of an object that is larger than a block. The hand never
+     * copies one, so a surviving span counts as one block at most. */
     request->survivor_limit_bytes -=
         (int64_t)gb_min(residency->walked_kept, store->arena.block_bytes);
     return true;
 }
 
+/* The maintenance thread calls this in each *tick*, a pass over its pending work.
+ * gb_residency_release frees a walked block once no reader uses it. */
 void gb_residency_serve_promote_request(struct goblin *store)
 {
     struct gb_residency *residency = &store->residency;
