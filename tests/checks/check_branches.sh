@@ -1,5 +1,9 @@
 #!/usr/bin/env bash
-# scripts/check-branches refuses branches that are not written as `if`.
+# Tests scripts/check-branches, which requires that C code writes its branches as `if`.
+#
+# `says` writes one statement into a sample file under $root, a scratch tree; $house is the real
+# tree. `passes WHAT COMMAND` requires that the checker accepts the sample, and `refuses WHAT TEXT
+# COMMAND` that it fails with TEXT in its output.
 # shellcheck source=tests/checks/lib.sh
 . "$(dirname "$0")/lib.sh"
 check=("$house/scripts/check-branches" "$root")

@@ -1,5 +1,9 @@
 #!/usr/bin/env bash
-# scripts/check-links refuses links to pages and headings that do not exist.
+# Tests scripts/check-links, which refuses links to pages and headings that do not exist.
+#
+# `says` builds a scratch tree in $root with one page and one file of links; $house is the real
+# tree. `passes WHAT COMMAND` requires that the checker accepts the scratch tree, and `refuses WHAT
+# TEXT COMMAND` that it fails with TEXT in its output.
 # shellcheck source=tests/checks/lib.sh
 . "$(dirname "$0")/lib.sh"
 check=("$house/scripts/check-links" "$root")

@@ -1,5 +1,13 @@
 #!/usr/bin/env bash
-# scripts/check-shares refuses a fraction of the network pool or of a store's memory outside its table.
+# Tests scripts/check-shares, which keeps all divisions of Goblin's memory in two tables.
+#
+# Code must take a share, a named fraction of the server's network pool or of a store's memory, from
+# those tables instead of dividing by itself. It may read an account, the count of one use's memory,
+# but only budget.c may change one.
+#
+# Each case writes a sample into $root, a scratch tree; $house is the real tree. `passes WHAT
+# COMMAND` requires that the checker accepts the sample, and `refuses WHAT TEXT COMMAND` that it
+# fails with TEXT in its output.
 # shellcheck source=tests/checks/lib.sh
 . "$(dirname "$0")/lib.sh"
 check=("$house/scripts/check-shares" "$root")

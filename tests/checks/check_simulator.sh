@@ -1,5 +1,10 @@
 #!/usr/bin/env bash
-# scripts/check-simulator refuses an option or a call of the server that the simulator lacks.
+# Tests scripts/check-simulator, which requires that the store simulator sets the engine's options
+# and calls the engine's functions that the server uses.
+#
+# Each case copies sources from the real tree, $house, to a scratch tree, $root, and adds an option
+# or a call that the simulator lacks. `passes WHAT COMMAND` requires that the checker accepts the
+# copy, and `refuses WHAT TEXT COMMAND` that it fails with TEXT in its output.
 # shellcheck source=tests/checks/lib.sh
 . "$(dirname "$0")/lib.sh"
 check=("$house/scripts/check-simulator" "$root")

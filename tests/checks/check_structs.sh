@@ -1,5 +1,9 @@
 #!/usr/bin/env bash
-# scripts/check-structs refuses two structs of one name.
+# Tests scripts/check-structs, which refuses two structs, unions or enums with the same name.
+#
+# The samples are in $root, a scratch tree; $house is the real tree. `passes WHAT COMMAND` requires
+# that the checker accepts them, and `refuses WHAT TEXT COMMAND` that it fails with TEXT in its
+# output.
 # shellcheck source=tests/checks/lib.sh
 . "$(dirname "$0")/lib.sh"
 check=("$house/scripts/check-structs" "$root")

@@ -1,5 +1,10 @@
 #!/usr/bin/env bash
-# scripts/run-tests -R builds only what the matching tests need, and passes a case on to them.
+# Tests that scripts/run-tests -R builds only what the matching tests need, and that --case reaches
+# the test as $TEST_CASE.
+#
+# The scripts are copied from the real tree, $house, into a sample CMake project in $root. The
+# project has two tests, and building one leaves a file NAME.built. `passes WHAT COMMAND` requires
+# that the command succeeds, and `refuses WHAT TEXT COMMAND` that it fails with TEXT in its output.
 # shellcheck source=tests/checks/lib.sh
 . "$(dirname "$0")/lib.sh"
 unset CI

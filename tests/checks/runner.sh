@@ -1,5 +1,13 @@
 #!/usr/bin/env bash
-# The runner of the Python tests selects cases, reports failures and skips, and ends what a test leaves.
+# Tests the runner of the Python tests, tests/e2e/lib/run.py, on a sample file with a case for each
+# outcome.
+#
+# The runner must select cases by name, and report failures and skips in its output and its exit
+# status. It must also notice a sanitizer's report in a log, and end the processes that a test
+# leaves running.
+#
+# $house is the source tree, and $root a scratch directory. `passes WHAT COMMAND` requires that the
+# command succeeds, and `refuses WHAT TEXT COMMAND` that it fails with TEXT in its output.
 # shellcheck source=tests/checks/lib.sh
 . "$(dirname "$0")/lib.sh"
 # shellcheck source=tests/lib/script.sh

@@ -1,4 +1,14 @@
-"""Runs scripts/studies on made-up results, and on copies of the real pages."""
+"""Tests scripts/studies, which runs benchmarks and writes their tables into docs/benchmarks.
+
+That script divides a page into parts. For each part it keeps the JSON results of several runs, and
+generates one marked block of the page from them. Its actions are `measure`, `write` and `check`.
+
+No real benchmark runs here. A PageTest copies a real page to a temporary directory, stores made-up
+results with keep(), runs the script, and inspects the page. For `measure`, a shell script takes the
+place of goblin-bench. The tests check the computed figures, and that a failed measurement or
+damaged results change neither the page nor the kept results. The class Pages checks that the real
+pages have all their tables.
+"""
 import json
 import shutil
 import signal

@@ -1,5 +1,10 @@
 #!/usr/bin/env bash
-# scripts/studies writes the right tables from results, and refuses a page that lacks a published row.
+# Tests scripts/studies, which generates the benchmark tables in docs/benchmarks, and checks those
+# pages.
+#
+# studies.py tests the script on made-up results. Then each real page must have every row of the
+# published benchmark that it repeats, and the README's chart must show the current figures. $house
+# is the source tree, and `passes WHAT COMMAND` requires that the command succeeds.
 # shellcheck source=tests/checks/lib.sh
 . "$(dirname "$0")/lib.sh"
 

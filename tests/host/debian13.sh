@@ -1,6 +1,11 @@
 #!/usr/bin/env bash
-# Runs `make test` on the tracked files in a new Debian 13, in a chroot whose network has only
-# loopback. It needs root. Arguments replace that command: tests/host/debian13.sh [COMMAND...]
+# Checks that Goblin builds and passes its tests on a fresh Debian 13.
+#
+#     tests/host/debian13.sh [COMMAND...]
+#
+# The script installs a minimal Debian into a scratch directory, copies the files that git tracks
+# into it, and installs their dependencies with scripts/bootstrap. It then runs `make test`, or
+# COMMAND, in a chroot whose network has only loopback. It needs root.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 # shellcheck source=tests/lib/debian.sh

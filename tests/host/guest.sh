@@ -1,6 +1,16 @@
 #!/usr/bin/env bash
-# What an operator does with the package, as root in the guest of run.sh. STEP names the function
-# for this boot. The cache has Redis on a socket, and the node has HTTP on another.
+# Tests Goblin's Debian package under systemd, by doing what an operator would do.
+#
+# run.sh boots a virtual machine three times, and runs this script there as root. STEP names the
+# function for the present boot:
+#
+#   upgrade     installs the last release (last.deb), stores data, and upgrades to new.deb
+#   reboot      checks the start at boot, an address and a drive that appear late, and a memory limit
+#   power_cut   checks that acknowledged writes have survived, and then more cases of late drives
+#
+# The package has two services: `goblin`, here called the cache, and `goblin-node`, a cluster node.
+# The cache serves Redis on a Unix socket, and the node serves HTTP on another. run.sh reads this
+# script's output: "passed: STEP" reports success, and "cut the power" makes it kill the machine.
 set -eEuo pipefail
 [ -n "${STEP:-}" ] && cd /test || exit 2
 trap 'echo "FAILED: line $LINENO: $BASH_COMMAND"; journalctl --no-pager -n 30 -u "goblin*"; sleep 1' ERR

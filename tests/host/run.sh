@@ -1,6 +1,13 @@
 #!/usr/bin/env bash
-# Boots a stock Debian under qemu, without a network, and runs guest.sh at each boot:
-# tests/host/run.sh PACKAGE [PACKAGE_OF_THE_LAST_RELEASE]
+# Tests Goblin's Debian package in a virtual machine with a stock Debian and systemd.
+#
+#     tests/host/run.sh PACKAGE [PACKAGE_OF_THE_LAST_RELEASE]
+#
+# The script builds a disk image with both packages, and boots it three times under qemu, without a
+# network. At each boot, guest.sh runs one step inside the machine: an upgrade from the last
+# release, the checks after a reboot, and the checks after a power cut. The guest reports over a
+# serial port. When it prints "cut the power", this script kills qemu.
+#
 # It needs root, but no KVM. Without a second package, it builds one from the git history.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)

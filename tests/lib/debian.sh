@@ -1,5 +1,10 @@
 # shellcheck shell=bash
-# For the tests that install a Debian of their own. Sourced, not run.
+# Defines shell functions for the tests that install a Debian of their own. Source this file; do not
+# run it.
+#
+# bootstrap_debian installs a minimal Debian into a directory, and needs root. `quietly` runs a
+# command, and shows the end of its output only if it fails. Both need $work, the directory that
+# `scratch` in script.sh creates.
 # shellcheck source=tests/lib/script.sh
 . "$(dirname "${BASH_SOURCE[0]}")/script.sh"
 

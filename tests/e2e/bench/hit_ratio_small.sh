@@ -1,6 +1,12 @@
 #!/usr/bin/env bash
-# goblin-bench hit-ratio --workload small, at a size at which Goblin holds every key, and the caches
-# in RAM do not. Redis takes the place of Valkey, unless REDIS_PEER names another program.
+# Tests that `goblin-bench hit-ratio --workload small` gives plausible results at a tiny scale.
+#
+# That benchmark sends the same requests for small values to several caches: Goblin with each of its
+# two indexes, memcached without and with extstore (its disk storage), and Valkey. At the size used
+# here, Goblin holds every key, and the caches in RAM do not. So no other cache may have a higher
+# hit ratio, and only Goblin may keep its hits after a kill.
+#
+# Redis takes the place of Valkey, unless REDIS_PEER names another program.
 set -euo pipefail
 # shellcheck source=tests/lib/script.sh
 . "$(dirname "$0")/../../lib/script.sh"

@@ -1,5 +1,10 @@
 #!/usr/bin/env bash
-# Every help text fits 100 columns, and the manual's generated pages are current.
+# Checks the help texts of goblin and goblin-bench, and the manual's pages that are generated from
+# the program.
+#
+# Every help text must fit 100 columns, and the help of `serve` must begin with three examples and
+# --memory. scripts/reference then checks that the manual's lists of options and metrics are
+# current.
 set -uo pipefail
 # shellcheck source=tests/lib/script.sh
 . "$(dirname "$0")/../../lib/script.sh"
