@@ -1,5 +1,13 @@
-"""Each option that a message names exists: for the command that the message names before it, or else
-for the command that printed it."""
+"""Tests that goblin's messages never advise an option that does not exist.
+
+An option in a message must belong to the command that the same clause names before it, as --repair
+does in "run goblin check --repair". If no command is named, it must belong to the command that
+printed the message. The options of a command are read from its help text.
+
+One test applies this rule to the string literals in the source. The others provoke real errors, for
+example with a store that is in use or lacks a drive, and check what the commands print. `site` is a
+temporary directory in which a test can start a server.
+"""
 import functools
 import os
 import pathlib

@@ -1,4 +1,13 @@
-"""Fills servers, and compares what they hold with the capacity that they logged at the start."""
+"""Tests that the capacity which a server logs at its start is right.
+
+The log line has two estimates: the number of objects whose keys fit in the memory, and the value
+size from which the disk fills before the memory does. The tests fill real servers until they evict
+or refuse an object, and compare. They cover both modes (a full cache evicts, and a full store
+refuses), both kinds of index, and several numbers of lanes, the parallel logs of a store.
+
+A server with too little memory for its existing keys advises a higher limit. With that limit it
+must accept a new key. `site` is a temporary directory in which a test starts its servers.
+"""
 import itertools
 import os
 import pathlib

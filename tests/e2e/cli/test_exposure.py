@@ -1,5 +1,16 @@
-"""One rule reports every listener that needs no credentials: at the start, in --check-config and in
-the metrics, which /status shows. Runs in a network that has only loopback."""
+"""Tests the warnings about exposed listeners, through which clients without credentials get too
+much access.
+
+For example, `--redis [::]:0` without a password file is exposed, and the same listener on loopback
+is not. A listener on loopback is exposed too if it bypasses the credentials that another listener
+requires. CASES lists combinations of options, with the expected warnings and the option that each
+must recommend.
+
+The same listeners must be reported in three places: the log at the start, the output of
+--check-config, and the metrics, which the page /status shows. The tests listen on all addresses, so
+they run in a network namespace that has only loopback. `site` is a temporary directory with a
+test's server.
+"""
 import os
 import pathlib
 import re

@@ -1,4 +1,13 @@
-"""Runs client_test.c and the client's example against real nodes."""
+"""Tests the C client library for clusters against real nodes.
+
+The test starts a cluster and a separate, secured node. It runs the library's example program twice,
+which increments a counter, and then the C tests of client_test.c. Those get the nodes' addresses
+and process ids.
+
+A cluster keeps the responses to a client's writes, so that a retry is not applied twice. These
+"stored answers" are objects under a reserved key prefix. The test also checks that users can
+neither list such keys nor write them.
+"""
 import json
 import subprocess
 

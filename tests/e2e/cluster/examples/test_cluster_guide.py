@@ -1,7 +1,12 @@
-"""Follows docs/guide/cluster.md and cluster-recovery.md as they are written.
+"""Tests that the commands in docs/guide/cluster.md and cluster-recovery.md work as they are
+written.
 
-Host N is the address 127.0.0.N and the directory hostN. Otherwise only ports and sizes are
-replaced, and the nodes run as the test's user, without systemd.
+The test extracts the commands from the pages' code blocks, and runs them. It sets up three nodes
+with TLS, replaces one of them, and makes and verifies a backup.
+
+All hosts are on this machine: the guide's host 10.0.0.N becomes the address 127.0.0.N and the
+directory hostN. Otherwise only ports and sizes are replaced, and the nodes run as the test's user,
+without systemd.
 """
 import os
 import pathlib

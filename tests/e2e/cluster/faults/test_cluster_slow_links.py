@@ -1,8 +1,11 @@
-"""Large writes over slow peer links cause no election, whichever nodes take them.
+"""Tests that large writes over slow links between a cluster's nodes cause no election.
 
-One value occupies a link for longer than the election timeout. That timeout is long and the link is
-slow in proportion, so that a stall of the machine causes no election either; GOBLIN_TIME_BOUNDS=1
-uses the default timeout and 20 Mbit/s.
+A follower starts an election if it hears nothing from the leader for the election timeout. Here one
+value of 4 MB occupies a link for longer than that. The test sends such a value to the leader, and
+then to both followers, which forward it. The leader and its term must stay the same.
+
+By default, the timeout is longer and the links are slower by the factor SCALE, so that a stall of a
+busy machine causes no election either. GOBLIN_TIME_BOUNDS=1 uses the default timeout and 20 Mbit/s.
 """
 import concurrent.futures
 import os

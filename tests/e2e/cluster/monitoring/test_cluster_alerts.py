@@ -1,4 +1,12 @@
-"""A node counts gets by source, and losing members raises its alerts."""
+"""Tests the metrics of cluster nodes, and the Prometheus alerts that Goblin ships for them.
+
+A node must count the gets of every protocol by their tier, which is the source of the value, such
+as RAM, or a miss. Alerts must fire when the cluster's quota of data is nearly used, when one of
+three members is lost, and when the majority is lost.
+
+check_firing(before, after, alerts) gives two samples of real metrics to promtool, which evaluates
+the alert rules, and requires that the named alerts fire.
+"""
 import random
 import signal
 

@@ -1,4 +1,20 @@
-"""What Redis commands do on a cluster whose leader stays."""
+"""Tests Redis commands, transactions and scripts on a cluster of three nodes whose leader never
+changes.
+
+Only the leader accepts Redis writes, and followers serve reads. A transaction must be atomic and
+isolated, also against writes through other protocols, and must not be starved by them. The tests
+use these terms:
+
+    commit   one request that the leader replicates through the Raft log
+    round    the transactions that the leader runs together and commits as one, each a "member"
+    table    a hidden object that holds a part of a large hash, set or sorted set
+    sweep    the background removal of tables whose collection is gone
+    quota    the number of keys and bytes that the cluster may hold
+    torn     of a read: it has seen only a part of another transaction
+
+All tests share one cluster. `fixture` empties it, and passes the leader and one follower to each
+test. A Lua loop such as `for i = 1, 3e7 do end` keeps a script running while other commands arrive.
+"""
 import contextlib
 import functools
 import os

@@ -1,4 +1,13 @@
-"""Stock clients with a password go on by themselves after a failover, and after a change of the slot map.
+"""Tests that unmodified Redis client libraries find the right server again by themselves.
+
+For each library, a small program in clients/ logs in with a password, keeps incrementing counters,
+and prints the acknowledged values. After each disturbance, all counters must advance again. A value
+that repeats or falls shows a lost write.
+
+through_failovers runs the clients in Sentinel mode against a replicated cluster, whose leader hands
+over, is killed or is cut off. through_map_changes runs them in Redis Cluster mode against
+independent caches, and changes the slot map, the file that assigns each hash slot of keys to a
+cache. A counter whose slot has moved may start again.
 
 CLIENTS_ALL=yes (make clients) adds the clients from npm, and go-redis.
 """

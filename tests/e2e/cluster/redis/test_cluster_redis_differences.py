@@ -1,4 +1,10 @@
-"""The sessions of differ.py, at a leader. GOBLIN_SEED is the first seed, GOBLIN_DIFFER_SEEDS their number."""
+"""Tests that a cluster's leader gives the same replies as a real Redis or Valkey, the peer.
+
+differ.py sends the same random commands to both servers, and compares the replies. The cluster has
+a single node. Flushes within MULTI and scripts are left out, because a cluster refuses them. Each
+seed gives one sequence of commands. GOBLIN_SEED is the first seed, and GOBLIN_DIFFER_SEEDS their
+number.
+"""
 import differ
 from nodes import Program
 from setups import lone_node

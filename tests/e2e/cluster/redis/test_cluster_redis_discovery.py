@@ -1,8 +1,20 @@
-"""Clients that look for the master as the common libraries do, and that must all reach the leader.
+"""Tests that Redis clients reach a cluster's leader, however their library looks for it.
 
-    Lettuce      asks the first Sentinel on a new connection, and again only when its data connection closes
-    Jedis        asks each Sentinel once, subscribes there, and uses the last address that it was told
-    Redisson     polls on connections that stay open, as go-redis does for each new data connection
+A library finds the server for writes, the master, by asking a Sentinel. It may also subscribe there
+to the event +switch-master. Every Goblin node acts as a Sentinel, and names the leader. The tests
+imitate these libraries with plain connections:
+
+    Lettuce    asks the first Sentinel on a new connection, and again only when its data
+               connection closes
+    Jedis      asks each Sentinel once, subscribes there, and uses the last address that it got
+    Redisson   polls on connections that stay open, as go-redis does for each new data connection
+
+A client with an outdated address may thus never ask again by itself. So a node must close the
+connections of such clients, and announce the leader to subscribers. A node that is cut off must
+stop acting as a Sentinel, so that clients ask another.
+
+All tests share three nodes, and a `network` that can cut the links between them. settle() waits for
+a leader and returns it.
 """
 import contextlib
 import select

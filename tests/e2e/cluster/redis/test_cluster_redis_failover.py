@@ -1,4 +1,14 @@
-"""How Redis clients find the leader, as with Sentinel and as with Redis Cluster."""
+"""Tests what a cluster of three nodes reports to Redis clients about its leader, also while the
+leader changes.
+
+Redis has two protocols for this, and Goblin speaks both. With Sentinel, a client asks any node for
+the master's address, and can subscribe to changes. With Redis Cluster (--redis-cluster), the leader
+owns all hash slots, and the other nodes redirect clients to it with the error MOVED.
+
+The scenarios cover a handover, which is a planned change of the leader, a leader that is cut off, a
+restart, and the command WAIT, which counts the replicas that have a write. Each scenario is a
+function, and test_clients_find_the_leader at the end runs them on several new clusters.
+"""
 import contextlib
 import select
 import signal

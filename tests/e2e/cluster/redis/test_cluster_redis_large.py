@@ -1,5 +1,16 @@
-"""The largest Redis transactions, with a node's default memory, and absolute expiries around a step of the
-wall clock."""
+"""Tests very large Redis transactions on a cluster, and absolute expiries when the wall clock
+jumps.
+
+The size of a transaction is limited by its bytes, not by its number of keys. With a node's default
+memory, a script must be able to invalidate a tag of 100,000 keys. A tag is a set in which a web
+framework lists cached items, and invalidating it deletes them all. Large transactions must also
+work with a node that was down, and during a backup. Those above 9 MiB are refused while the leader
+does not know that every member's release supports them.
+
+The other tests preload a library that puts the server's wall clock an hour ahead while the file
+`step` exists. An expiry that is given as a Unix time just after such a step must be measured
+against the new time, on a cluster node and on a single server.
+"""
 import os
 import pathlib
 import select

@@ -1,4 +1,15 @@
-"""A listener of --redis-sentinel is only a Sentinel, and says so, as StackExchange.Redis requires."""
+"""Tests the listeners of --redis-sentinel and --redis-sentinel-tls on cluster nodes.
+
+A Sentinel is the service that Redis clients ask for the master's address. A node's ordinary Redis
+listener answers such questions too, but the library StackExchange.Redis requires a server that
+identifies itself as a Sentinel. So these listeners must report that mode, and refuse commands for
+data. They must name the other nodes' Sentinel listeners as the other Sentinels, and the leader's
+ordinary listener as the master.
+
+test_sentinel_listeners runs the scenarios on one cluster, and checks the validation of the options.
+The other two tests check that `goblin cluster dev` and `goblin cluster start` provide such
+listeners.
+"""
 import pathlib
 import signal
 import ssl

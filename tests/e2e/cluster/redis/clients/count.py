@@ -1,4 +1,13 @@
-"""count.py MODE PASSWORD PORT...: raises eight counters in turn, and prints each acknowledged value."""
+"""A client on the library redis-py, which test_cluster_redis_clients.py runs while servers fail or
+change.
+
+    count.py MODE PASSWORD PORT...
+
+It increments eight counters in turn until it is killed, and prints each acknowledged value as "KEY
+VALUE". After an error it just continues, so the library alone must find the right server again.
+With the MODE `sentinel`, the ports are those of Sentinels, which name the master. Otherwise the
+first port is a server of a Redis Cluster. The variable CA_FILE turns on TLS.
+"""
 import itertools
 import os
 import sys
