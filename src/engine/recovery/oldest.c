@@ -1,10 +1,20 @@
 /*
- * Evicts objects while a cache or a volatile store is being opened, if their keys do not fit in its
- * memory. Recovery calls gb_oldest_evict whenever the memory is full. That raises a *cutoff*, a
- * limit on sequence numbers that is lower for objects that have been read more often; the objects
- * that the cutoff *covers* are removed from the index, or not loaded at all. At the end of the
- * open, the evictions are recorded on disk, so that the next open does not bring the objects back.
- * oldest.h describes the method.
+ * Evicts objects while a store is being opened, if their keys do not fit in its memory. That
+ * applies to a cache, which may evict any object, and to a *volatile* store, which may evict those
+ * with an expiry.
+ *
+ * Recovery rebuilds the index in RAM from the log on disk, and calls gb_oldest_evict whenever the
+ * memory is full. Every write has a rising *sequence number*, so a low number means an old object.
+ * Each call raises the *cutoff*, a limit on these numbers, and evicts the objects that the cutoff
+ * *covers*: they are removed from the index, or not loaded at all.
+ *
+ * A running cache *reinserts* an object that has been read: it writes the object to the log again
+ * instead of evicting it, up to four times for the most popular. The cutoff imitates that with a
+ * separate limit for each number of earned reinsertions. For example, with the limits 900 for none
+ * and 600 for one, the object with sequence number 700 stays only if it has earned a reinsertion.
+ *
+ * At the end of the open, the evictions are recorded on disk, so that the next open does not bring
+ * the objects back. oldest.h has the reasons and the invariant.
  */
 #include "engine/recovery/oldest.h"
 
@@ -24,15 +34,17 @@ static bool may_evict(const struct goblin *store, uint64_t sequence, int64_t exp
            (expires_ms != 0 && !gb_renewals_may_persist(store, sequence));
 }
 
-/* Returns the number of reinsertions (gc/reinsertion.c) that the object's access count, `heat`, has
- * earned. A part of a large value (base/parts.h) gets the most, because it must not be evicted
- * before the object that owns it, which may not be loaded yet. */
+/* Returns the number of reinsertions that the object's access count, `heat`, has earned. A *part*,
+ * a hidden object with a piece of a large value (base/parts.h), gets the most. It must not be
+ * evicted before the object that owns it, which may not be loaded yet. */
 static unsigned count_reinsertions(struct goblin_slice key, uint8_t marks, uint32_t flags,
                                    uint8_t heat)
 {
     return gb_parts_is_part(key, marks, flags) ? GB_REINSERTIONS_MAX : gb_heat_reinsertions(heat);
 }
 
+/* Describes an item, an object's entry in the index, for gb_cutoff_raise. The weight is 1 if the
+ * object may be evicted and otherwise 0, so a sum of weights is a count of objects. */
 static struct gb_cutoff_rank rank_of(const struct goblin *store, const struct gb_item *item)
 {
     struct goblin_info info;
@@ -113,9 +125,10 @@ static void note_if_older(void *arg, struct gb_locked *locked, struct gb_item *i
     }
 }
 
-/* Raises the eviction watermark of each lane of the log to `sequence`, so that recovery drops all
- * objects up to it. Older objects that have stayed are first moved, which gives them new sequence
- * numbers. A cache that cannot move them, as on a failing drive, evicts them too. */
+/* Raises the *eviction watermark* of each lane (an append stream of the log) to `sequence`. Later
+ * opens drop all objects up to the watermark. So the older objects that have stayed are first
+ * written again, which gives them new sequence numbers. A cache that cannot write them, as on a
+ * failing drive, evicts them too. */
 static void record_in_cache(struct goblin *store, uint64_t sequence)
 {
     struct older_object_search older = {sequence, false};
@@ -131,6 +144,9 @@ static void record_in_cache(struct goblin *store, uint64_t sequence)
     gb_pending_file_sync_watermarks(store);
 }
 
+/* Makes the evictions permanent, and resets the cutoff. sequences[0], the limit for unread objects,
+ * is the highest. A volatile store cannot use a watermark, which would also drop objects without an
+ * expiry. It garbage-collects the log files that hold evicted records instead. */
 static int record_evictions(struct goblin *store)
 {
     const uint64_t sequence = store->budget.overflow.evicted.sequences[0];
@@ -149,8 +165,8 @@ static int record_evictions(struct goblin *store)
     return rc < 0 ? rc : 0;
 }
 
-/* Returns whether the keys leave enough memory for the buffers, including those of the cleaner
- * thread. */
+/* Returns whether the keys leave enough memory for the I/O buffers, including those of the
+ * *cleaner*, the background thread that evicts once the store is open. */
 static bool leaves_buffers(const struct goblin *store)
 {
     return gb_budget_barely_fits(store, GB_BUFFERS_OF_CLEANER_TOO, 0);
@@ -161,6 +177,7 @@ int gb_oldest_evict_for_reserves(struct goblin *store)
     if (!gb_evict_serves_memory(store)) {
         return 0;
     }
+    /* If the keys exceed their memory limit, drop the expired objects before any live one. */
     if (gb_key_limit_fill(store) > 1) {
         gb_renewals_finish(store);
     }

@@ -1,10 +1,18 @@
 /*
- * Lets recovery drop expired objects when the keys in a cache's log do not fit in memory. An
- * expired object cannot simply be skipped, because a later META record (a metadata update) may
- * *renew* it with a new expiry. So this file reads ahead through the rest of the log, and notes the
- * sequence number of each renewed object in a Bloom filter. An expired object that is not in the
- * filter has expired *finally*. renewals.h describes the method, and a second use of the filter in
- * volatile mode.
+ * Lets recovery drop expired objects when the keys in a cache's log do not fit in memory. Recovery
+ * *replays* the log: it applies the records, each of which has a rising sequence number, to the
+ * index in RAM.
+ *
+ * An expired object cannot simply be skipped, because a later META record (a metadata update) may
+ * *renew* it. For example, a PUT expires at 10:00, and a META record has extended that to 12:00. A
+ * replay at 11:00 meets the PUT first, and must keep it. So this file reads ahead through the rest
+ * of the log, and notes the sequence number of each renewed PUT in a Bloom filter. An expired
+ * object that is not in the filter has expired *finally*, and is dropped. A false positive only
+ * keeps an expired object for longer.
+ *
+ * A *volatile* store may evict only objects with an expiry, so it needs to know which objects lose
+ * their expiry later in the log. It builds the same filter for the time INT64_MAX, at which only
+ * objects without an expiry are alive. renewals.h describes the functions.
  */
 #include "engine/recovery/renewals.h"
 
@@ -16,7 +24,8 @@
 #include "engine/recovery/run_state.h"
 #include "engine/util/memory_shares.h"
 
-#define MIN_GAIN_SHARE 64u /* of the objects; less is not worth reading the log */
+/* A filter must drop more than 1/64 of the objects. Less is not worth reading the log again. */
+#define MIN_GAIN_SHARE 64u
 
 /* The Bloom filter of the objects that a META record keeps alive beyond `now_ms`. */
 struct gb_renewals {
@@ -32,6 +41,7 @@ struct renewal_bits {
     uint64_t bits;
 };
 
+/* The hash's lowest three groups of 6 bits select the bits, and the rest selects the word. */
 static struct renewal_bits bits_of(const struct gb_renewals *renewals, uint64_t sequence)
 {
     uint64_t hash = gb_rng_mix(sequence ^ renewals->seed);
@@ -81,9 +91,9 @@ static int note_if_renewal(void *arg, const struct gb_entry *entry)
     return 0;
 }
 
-/* Reads the records that the replay of the log has yet to visit. For each lane (an append stream of
- * the log), those begin with its first segment that the checkpoint, the saved index, does not
- * cover. */
+/* Reads the records that the replay has yet to visit. The log is divided into *lanes*, each a
+ * series of files, the *segments*, whose `generation` gives their order. The replay of a lane
+ * begins with its first segment that the checkpoint, the saved index, does not cover. */
 static int read_renewals(struct goblin *store, struct gb_remaining_log log)
 {
     const struct gb_segments *segments = &store->segments;
@@ -110,7 +120,8 @@ static int read_renewals(struct goblin *store, struct gb_remaining_log log)
     return rc;
 }
 
-/* Notes the objects that a META record of `log` keeps alive beyond `now_ms`. */
+/* Notes the objects that a META record of `log` keeps alive beyond `now_ms`. Each new filter has
+ * another seed, so that it does not repeat the false positives of the last. */
 static int build_filter(struct goblin *store, struct gb_remaining_log log, int64_t now_ms)
 {
     const struct gb_renewals *old = store->budget.overflow.renewals;
@@ -144,8 +155,8 @@ static void drop_if_final(void *arg, struct gb_locked *locked, struct gb_item *i
     }
 }
 
-/* Only a cache needs this module: store mode writes a tombstone for each expired object, which
- * early_deletes.h finds. */
+/* Returns whether the store is a cache in which some expiry may have passed. A store that never
+ * evicts writes a delete record for each expired object, which early_deletes.h finds. */
 static bool may_have_expired(struct goblin *store)
 {
     return store->options.mode == GOBLIN_MODE_CACHE &&

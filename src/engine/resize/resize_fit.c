@@ -4,10 +4,14 @@
  *
  * The first half estimates the disk space that the copy needs. The second half chooses the objects
  * to leave out if the new store is too small and may evict: a cache may evict any object, and a
- * volatile store those with an expiry. The choice is a *cutoff* (core/residency/cutoff.h), an age
- * limit that is more generous the more often an object has been read. To set it, each object gets a
- * *rank*: the number of reinsertions that its reads have earned, and a weight, which is its size on
- * disk. An object with weight 0 is never left out by itself.
+ * *volatile* store those with an expiry.
+ *
+ * The oldest objects are left out, but popular ones count as younger. A running cache *reinserts*
+ * an object that has been read, that is, writes it again instead of evicting it. Here each
+ * reinsertion that an object has earned divides its age by four. The resulting age limit is the
+ * *cutoff* (core/residency/cutoff.h). To set it, each object gets a *rank*: its reinsertions, and a
+ * weight, which is its size on disk. For example, if 10 GiB must fit in 8, the cutoff rises until
+ * the objects beyond it weigh 2 GiB. An object with weight 0 is never left out by itself.
  *
  * A large value may consist of an *owner*, the object under the user's key, and hidden objects that
  * are its *parts* (base/parts.h). They are copied or left out together.
@@ -15,9 +19,11 @@
 #include "base/parts.h"
 #include "engine/resize/resize.h"
 
-#define ENTRY_BYTES 32u /* per entry in a summary or checkpoint, without the key */
+#define ENTRY_BYTES 32u /* per entry in a list of records, without the key */
 
-/* Returns an upper bound for an object's share of full segments and of the checkpoint. */
+/* Returns an upper bound for the disk space of one object. That is its record, the padding that
+ * aligns the record, and two entries with its key: in the summary of its *segment* (a file of the
+ * log), and in the checkpoint (the saved index). */
 static uint64_t max_disk_bytes(size_t key_len, uint64_t payload)
 {
     return gb_span((uint32_t)key_len, payload) + (payload > GB_UNIT ? GB_BLOCK : 8) +
@@ -45,6 +51,8 @@ struct estimating {
     struct gb_resize_estimate estimate;
 };
 
+/* Every object counts in `all_bytes`. In a volatile store, an object with an expiry does not count
+ * in `bytes`, and a part whose owner has an expiry counts in `part_bytes` instead. */
 static int add_to_estimate(void *arg, struct goblin_slice key, const struct goblin_info *info)
 {
     struct estimating *estimating = arg;
@@ -144,8 +152,9 @@ static void add_parts(struct gb_cutoff_histogram *histogram, struct goblin *stor
     }
 }
 
-/* Returns the estimated bytes that the new store takes without evicting. A cache needs no margin
- * for its open segments, because it can give up its oldest segments even while it *sheds* its keys,
+/* Returns how many bytes of the estimate the new store takes without evicting. A volatile store
+ * keeps two segments for each *lane* (an append stream of the log) and two more as a margin. A
+ * cache needs no margin, because it can give up its oldest segments even while it *sheds* its keys,
  * that is, keeps no index for lack of memory (resize_memory.c). */
 static uint64_t certain_capacity(struct goblin *to, uint64_t available_bytes)
 {
@@ -218,6 +227,8 @@ static enum parts_location find_parts(const struct gb_copy_job *copy, const stru
     return found;
 }
 
+/* Decides for an object that is not a part. An owner whose parts have all been copied is kept, and
+ * one that has lost a part is left out, regardless of the cutoff. */
 static bool is_left_out(const struct gb_copy_job *copy, const struct gb_item *item)
 {
     const struct gb_cutoff_rank rank = rank_for(copy->to)(copy->from, item);

@@ -3,18 +3,21 @@
  * store into it (resize.c). A large value may consist of an *owner*, the object under the user's
  * key, and hidden objects that are its *parts* (base/parts.h).
  *
- * A copy into a cache or a volatile store may leave objects out. It tries to leave an owner out
- * together with its parts, but that can fail. A resumed copy may choose differently than the
- * interrupted one did, and a store that keeps no index during the copy (resize_memory.c) cannot
- * look up what it has. So the finished store is checked as a whole: first the evictable owners that
- * lack a part are deleted, and then the parts that lack an owner.
+ * A cache may evict any object, and a *volatile* store those with an expiry, so a copy into either
+ * may leave objects out. It tries to leave an owner out together with its parts, but that can fail.
+ * A resumed copy may choose differently than the interrupted one did, and a store that keeps no
+ * index during the copy (resize_memory.c) cannot look up what it has. So the finished store is
+ * checked as a whole. First the evictable owners that lack a part are deleted, and then the parts
+ * that lack an owner, including those of the owners just deleted.
  */
 #include "base/assert.h"
 #include "base/parts.h"
 #include "engine/resize/resize.h"
 
-/* Returns whether all of the owner's parts exist. The owner's flags hold the slots of its parts and
- * the sum of their ids, so the parts that are found must add up to the same flags. */
+/* Returns whether all of the owner's parts exist. Each part has an id, and occupies a numbered
+ * *slot* from which its key follows. The owner's flags hold a bit for each used slot and the sum of
+ * the ids, so the parts that are found must add up to the same flags. For example, an owner of
+ * parts 7 and 9 has the sum 16, and is not whole if parts 7 and 10 are found. */
 static bool is_whole(struct goblin *store, struct goblin_slice key, const struct goblin_info *owner)
 {
     uint32_t flags = 0;

@@ -6,6 +6,8 @@
 
 #include "base/bits.h"
 
+/* Orders two uint64_t values, the smaller first. Returns a negative number, zero or a positive
+ * number if *a is less than, equal to or greater than *b. */
 static inline int gb_compare_u64(const void *a, const void *b)
 {
     uint64_t x = *(const uint64_t *)a;

@@ -5,9 +5,22 @@
  * and gb_memory_share(GB_MEMORY_READERS, limit) returns that amount. The comment above each section
  * names the quantity that its rows are fractions of. No other file of the engine computes a
  * fraction of the memory, which scripts/check-shares enforces. docs/adr/0051 gives the reasons for
- * the values, and docs/internals/terms.md defines the components that the rows name.
+ * the values.
  *
- * A full store of every release must open with the memory in which it was filled, so no change here
+ * The rows name these users of memory:
+ * - The *arena* holds keys and the bytes of values that are kept in RAM, in blocks. The *clock
+ *   hand* walks its oldest blocks and frees them, for which it needs some unused memory, the
+ *   *slack*. The *warmer* loads values into the arena after an open.
+ * - A *lane* is an append stream of the disk log, and collects records in *write blocks*. The file
+ *   BLOCKS has copies of them that survive a kill. A *stream* writes one long value in pieces, the
+ *   *extents*. The *cleaner* is the thread that garbage-collects the log.
+ * - A *reader* is a thread's handle for reads, with its buffers. A *pin* keeps a value readable
+ *   after its key has changed.
+ * - The index is a hash table or, as the *packed index*, a *tree* of all keys. Writers may pass the
+ *   tree's limit by an *overdraft*, and a *compaction* packs the tree again. The *ordered set*
+ *   keeps keys in order for scans.
+ *
+ * A store that any release has filled must still open with the same memory limit, so no change here
  * may leave less memory for keys.
  */
 #ifndef GB_ENGINE_MEMORY_SHARES_H
@@ -48,12 +61,12 @@
     /* Of the memory limit: minimums. */                                                           \
     X(NOT_LENT, 1, 4)      /* memory lent to the program leaves this to the arena */               \
     X(DELETES_GAIN, 1, 64) /* recovery must gain this by applying deletes early */                 \
-    /* Of the memory limit: counts, which grow by one with each denominator. */                    \
+    /* Of the memory limit: counts. The first row gives one lane for each 32 MiB. */               \
     X(LANE_COUNT, 1, 32 * GB_MIB)     /* default lanes, if there are more than four */             \
     X(HOT_KEY_COUNT, 1, 128 * GB_KIB) /* counters of the hottest keys */                           \
-    X(SAMPLE_COUNT, 1, 4 * GB_KIB)    /* keys in the sample */                                     \
+    X(SAMPLE_COUNT, 1, 4 * GB_KIB)    /* keys sampled for statistics */                            \
     X(MISS_COUNT, 1, 2 * GB_KIB)      /* recent misses that a cache remembers */                   \
-    X(MEMBER_COUNT, 1, 2 * GB_KIB)    /* records of batches that are not settled */                \
+    X(MEMBER_COUNT, 1, 2 * GB_KIB)    /* records of batches not known to be on disk */             \
     /* Of the memory that keys may have. */                                                        \
     X(CACHE_KEYS, 72, 100)   /* a cache's key limit; more gives more hits, fewer from RAM */       \
     X(CACHE_AHEAD, 1, 16)    /* of that key limit, by which writers may pass it */                 \
@@ -70,7 +83,7 @@
     X(EXTENTS_SLACK, 1, 4)  /* the same for the packed index's items with extents */               \
     X(TREE_NODES, 1, 8)     /* a compacted tree exceeds its entries by up to this */               \
     /* Of the blocks that the arena may use. */                                                    \
-    X(HOT_BLOCKS, 1, 4)      /* see gb_residency_within_hot_share */                               \
+    X(HOT_BLOCKS, 1, 4)      /* hot objects that displace the first bytes of others */             \
     X(SPAN, 1, 5)            /* one object that is larger than a block */                          \
     X(FREE_OF_SPANS, 1, 2)   /* such an object leaves these free, unless it is hot */              \
     X(NOT_WARMED, 1, 32)     /* the warmer leaves these free */                                    \

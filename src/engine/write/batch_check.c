@@ -10,6 +10,10 @@
 
 #include "engine/write/put.h"
 
+/* Returns 0 or an error. A batch supports the conditions up to GOBLIN_IF_VERSION: always, if absent
+ * (not for a delete), if present, and if the version matches. Higher values are option bits.
+ * GOBLIN_IN_ORDER and a delete's GOBLIN_OR_ABSENT are removed before the test. Of the other bits,
+ * only GOBLIN_KEEP_EXPIRY on a put is allowed. */
 static int check_change(const struct goblin *store, const struct goblin_change *change)
 {
     struct goblin_put_options options =

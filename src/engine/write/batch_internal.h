@@ -15,7 +15,8 @@
 
 #include "engine/log/lane_internal.h"
 
-/* One change that takes effect, with its record and item. */
+/* A *member* of the batch: one change that takes effect, with its record and item. Of several
+ * changes to one key, only the last becomes a member. */
 struct gb_batch_member {
     struct goblin_change *change;
     const struct goblin_put_options *options;
@@ -47,28 +48,32 @@ struct gb_batch {
     struct goblin_change *changes; /* the caller's array */
     size_t change_count;
     bool nowait;     /* it gets one attempt, which returns -EAGAIN rather than wait */
-    bool is_ordered; /* see log/order.h */
-    bool buffered;   /* its changes go into the change list (log/pending.h) */
+    bool is_ordered; /* a crash keeps it only with all earlier ordered changes (log/order.h) */
+    /* The batch may be acknowledged before its records are written, so a cache notes its keys in a
+     * file. After a kill, recovery then drops their outdated values (log/pending.h). */
+    bool buffered;
     /* In the order of the changes; only the last change of each key. */
     struct gb_batch_member *members;
     struct gb_locked **locks; /* the members' `locked`, for gb_index_lock_many */
     uint16_t *table; /* hash table for finding duplicate keys: member index + 1; 0: empty */
     uint64_t table_mask;
     uint32_t count;
-    uint32_t lanes;          /* a bit for each lane with a member */
-    uint32_t appended_lanes; /* a bit for each lane with a record of the current attempt */
-    enum gb_priority priority;
-    uint64_t bytes; /* keys, metadata and values */
+    uint32_t lanes;            /* a bit for each lane with a member */
+    uint32_t appended_lanes;   /* a bit for each lane with a record of the current attempt */
+    enum gb_priority priority; /* how much of the log's last free space it may use */
+    uint64_t bytes;            /* keys, metadata and values */
     /* RAM that the new items need: for their resident bytes, and for headers and keys. */
     uint64_t resident_bytes;
     uint64_t bare_bytes;
     struct gb_index_request index;
-    /* For each lane: the space that its records need, and the write block to wait for. */
+    /* For each lane: the space that its records need, and the serial number of the write buffer
+     * that holds the last of them. A durable commit waits until that buffer is on disk. */
     struct gb_load loads[GB_LANES_MAX];
     uint64_t serials[GB_LANES_MAX];
     size_t which; /* index of the change whose condition failed, or GB_BATCH_NO_CHANGE */
 };
 
+/* Returns the length of the *payload*: the metadata and the value together. */
 static inline uint64_t gb_batch_payload_len(const struct gb_batch_member *member)
 {
     return member->change->remove ? 0 : member->options->meta.len + member->change->value.len;

@@ -6,6 +6,10 @@
  * entry in the index. The hash table's buckets for all keys are locked together, so a reader sees
  * all of the changes or none. Inserting a new key can fail, so the new keys go in first, and are
  * removed again after an error. The replacements and deletes that follow cannot fail.
+ *
+ * A store may use the *packed index*, which keeps every key in a compact tree, and only some of
+ * them also as items in the hash table. A put may then have no item, and a key that the hash table
+ * lacks may still exist. The gb_catalog functions work with either kind of index.
  */
 #include "base/assert.h"
 #include "engine/core/catalog/catalog_inline.h"
@@ -18,6 +22,7 @@ static struct gb_item *find_item(const struct gb_batch *batch, struct gb_batch_m
     return gb_catalog_find_item_locked(batch->store, &member->locked, member->change->key);
 }
 
+/* Returns the position of the member's item in the store's memory, as the hash table holds it. */
 static uint64_t place_in_ram(const struct gb_batch *batch, const struct gb_batch_member *member)
 {
     return gb_arena_place(&batch->store->arena, member->item);
@@ -48,6 +53,8 @@ static int insert_new_keys(struct gb_batch *batch)
     return rc;
 }
 
+/* Fills in the item from the member's record. The item's `place` is the value's position on
+ * disk. */
 static void init_item(const struct gb_batch *batch, const struct gb_batch_member *member,
                       struct gb_item *item)
 {
@@ -59,8 +66,7 @@ static void init_item(const struct gb_batch *batch, const struct gb_batch_member
     gb_store_note_expiry(batch->store, record->expires_ms);
 }
 
-/* Returns whether the key had no object. The packed index keeps most keys only in a tree, so a key
- * that was not in the hash table may still exist. */
+/* Returns whether the key had no object before the batch. */
 static bool is_new_key(const struct gb_batch *batch, struct gb_batch_member *member)
 {
     struct goblin *store = batch->store;
@@ -74,6 +80,8 @@ static bool is_new_key(const struct gb_batch *batch, struct gb_batch_member *mem
     return gb_catalog_find_locked(store, &member->locked, member->change->key, &unpacked) == NULL;
 }
 
+/* Makes the new item the key's object, and updates the statistics of the key's *lane*, its append
+ * stream in the log. */
 static void publish_put(struct gb_batch *batch, struct gb_batch_member *member)
 {
     struct goblin *store = batch->store;
@@ -111,6 +119,8 @@ static void publish_put(struct gb_batch *batch, struct gb_batch_member *member)
     gb_counters_add(counters, GB_COUNT_put_key_bytes, gb_batch_key_len(member));
 }
 
+/* Removes the key's object, if it has one. The lane remembers the delete, so that garbage
+ * collection does not make it permanent while a crash could still undo the rest of the batch. */
 static void publish_delete(struct gb_batch *batch, struct gb_batch_member *member)
 {
     struct gb_unpacked unpacked;

@@ -1,9 +1,13 @@
 /*
- * Decides whether a change may use the *reserve*, the last free segments of a full store's log. It
- * may if it adds neither objects nor bytes, such as an overwrite with a shorter value. This file
- * measures that by comparing the new record with the key's present object. It then raises the
- * *priority* of the append, which determines how many of the free segments the append may use.
- * growth.h states the rule.
+ * Decides whether a change may use the *reserve*, the last free *segments* (files of the log) of a
+ * full store. Ordinary puts must leave the reserve to deletes and garbage collection, which free
+ * space. But a full store should still accept a change that adds neither objects nor bytes. For
+ * example, replacing a value of 100 bytes by one of 80 may use the reserve, and adding a key may
+ * not. A cache evicts to make space, so the rule does not apply to it.
+ *
+ * This file measures a change by comparing its record with the key's present object. If the change
+ * adds nothing, it raises the *priority* of the append, which determines how many of the free
+ * segments the append may use. growth.h describes the functions.
  */
 #include "engine/write/growth.h"
 
@@ -11,8 +15,8 @@
 
 #include "base/parts.h"
 
-/* Returns the total size of the *parts* in the mask `slots`: the hidden objects that hold the rest
- * of the large value under the key `owner` (base/parts.h). */
+/* Returns the total size of the *parts*, the hidden objects that hold the rest of the large value
+ * under the key `owner` (base/parts.h). `slots` has a bit for each part. */
 static uint64_t size_of_parts(struct goblin *store, struct goblin_slice owner, unsigned slots)
 {
     uint64_t bytes = 0;
@@ -59,7 +63,9 @@ bool gb_growth_put_may_use_reserve(struct goblin *store, struct goblin_slice key
     return gb_growth_may_use_reserve(&growth, store);
 }
 
-/* Raises the priority of a plain append if it may use the reserve, and returns whether it did. */
+/* Raises the priority of an ordinary append if it may use the reserve, and returns whether it did.
+ * A long value that is written in several pieces, its *extents*, gets GB_PRIORITY_REWRITE, which
+ * may use more of the reserve than GB_PRIORITY_SHRINK. */
 static bool raise_priority(struct goblin *store, struct gb_append *append)
 {
     struct gb_growth growth = {0};
@@ -76,6 +82,8 @@ static bool raise_priority(struct goblin *store, struct gb_append *append)
     return raises;
 }
 
+/* Measuring takes a lookup, so it is done only if the *lane*, the key's append stream in the log,
+ * is known to be full or has just refused the append. */
 int gb_growth_begin_append(struct gb_lane *lane, struct gb_append *append)
 {
     if (gb_lane_is_full(lane)) {

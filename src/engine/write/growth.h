@@ -1,11 +1,14 @@
 /*
- * The rule by which a full store takes a change. Ordinary puts must leave the last free segments of
- * the log, the *reserve* (log/lane_reserve.h). Unless the store is a cache, a change that adds
- * neither objects nor bytes may use the reserve (ADR 16). For example, replacing a value of 100
- * bytes by one of 80 may, but adding a key may not.
+ * Decides whether a store whose disk log is full still accepts a change. Ordinary puts must leave
+ * the *reserve*, the last free files of the log, to deletes and garbage collection
+ * (log/lane_reserve.h). But a change that adds neither objects nor bytes may use the reserve, so
+ * that a full store can still be updated (ADR 16). For example, replacing a value of 100 bytes by
+ * one of 80 may, but adding a key may not. A cache evicts to make space, so the rule does not apply
+ * to it.
  *
- * Puts, metadata updates and batches measure their effect here. Another writer may change the keys
- * after they were measured, which costs the reserve no more than this one change.
+ * To measure a change, or an atomic batch of changes, zero a struct gb_growth and call
+ * gb_growth_add for each record. Another writer may change the keys after they were measured, which
+ * costs the reserve no more than this one change.
  *
  * Threads: any that holds no lock on a bucket of the index.
  */
@@ -25,13 +28,15 @@ struct gb_growth {
 void gb_growth_add(struct gb_growth *growth, struct goblin *store, struct goblin_slice key,
                    const struct gb_record *record);
 
+/* Returns whether the store is no cache, and neither number of `growth` is positive. */
 bool gb_growth_may_use_reserve(const struct gb_growth *growth, const struct goblin *store);
 
-/* Applies the rule to one put of `size` payload bytes. */
+/* Applies the rule to one put whose payload, the metadata and the value, has `size` bytes. */
 bool gb_growth_put_may_use_reserve(struct goblin *store, struct goblin_slice key, uint64_t size);
 
-/* Like gb_lane_begin, but in a full store raises GB_PRIORITY_PLAIN to a priority that may use the
- * reserve, if the rule allows that. */
+/* Begins to append a record to a *lane*, one of the log's append streams, with the results of
+ * gb_lane_begin. If the store is full and the rule allows it, the append's priority is raised from
+ * GB_PRIORITY_PLAIN to one that may use the reserve. */
 int gb_growth_begin_append(struct gb_lane *lane, struct gb_append *append);
 
 #endif
