@@ -2,9 +2,9 @@
  * The rule by which a cluster refuses writes that exceed its *quota*, the limit on its data. The
  * quota has three *measures*: the number of keys, the bytes of the keys, and the total bytes.
  *
- * The leader applies the rule to each request. The Redis server commits several transactions as one
- * request, so it applies the rule to each transaction beforehand. One transaction that is too large
- * then does not fail the others.
+ * The leader, the node that orders all writes, applies the rule to each request. The Redis server
+ * commits several transactions as one request, so it applies the rule to each transaction
+ * beforehand. One transaction that is too large then does not fail the others.
  *
  * Threads: pure functions, any thread.
  */
@@ -33,7 +33,9 @@ static inline struct gb_quota_use gb_kv_quota_subtract(struct gb_quota_use a, st
 }
 
 /* Returns whether the quota refuses a write: whether it grows in a measure in which `total`, which
- * includes the write, exceeds `limit`. So a write that only frees space always passes. */
+ * includes the write, exceeds `limit`. So a write that only frees space always passes. For example,
+ * a cluster with too many keys refuses a new key, but accepts a longer value for an existing key
+ * while the bytes are within their limit. */
 static inline bool gb_kv_quota_refuses(struct gb_quota_use growth, struct gb_quota_use total,
                                        struct gb_quota_use limit)
 {
@@ -42,9 +44,10 @@ static inline bool gb_kv_quota_refuses(struct gb_quota_use growth, struct gb_quo
            (growth.bytes > 0 && total.bytes > limit.bytes);
 }
 
-/* Returns how far a write with GB_KV_USE_RESERVE may exceed the quota, because a later request
- * frees as much. The reserve holds the longest value, so a new table of a large Redis collection
- * can always be stored before the table that it replaces is deleted. */
+/* Returns how far a write with the flag GB_KV_USE_RESERVE may exceed the quota. The flag promises
+ * that a later request frees as much as this one adds. The reserve includes the longest possible
+ * value, so a rewritten piece of a large Redis collection can always be stored before the piece
+ * that it replaces is deleted. */
 static inline struct gb_quota_use gb_kv_quota_reserve(struct gb_quota_use quota,
                                                       uint64_t value_max_bytes)
 {

@@ -1,7 +1,16 @@
 /*
  * Encodes and decodes the stored form of a large Redis hash, set or sorted set, and does no I/O.
- * Such a collection is a stack of sorted *levels* of changes, which are described by the *root*,
- * the object under the user's key. levels.h shows the layout of both.
+ *
+ * So that a small change need not rewrite it, such a collection is a stack of sorted lists of
+ * changes, the *levels*, as in an LSM tree. The newest level is in the *root*, the object under the
+ * user's key. Each older level, a *table*, is a hidden object in one of the root's numbered
+ * *slots*.
+ *
+ *     root    version byte   struct gb_root as 32-bit words   the newest level   padding
+ *     level   id   entries by name   entries by score   marks by name   marks by score   padding
+ *
+ * A level has a *section* of entries for each order; only a sorted set has entries by score. A
+ * *mark* gives the sort key and offset of every few entries, so that a search can begin there.
  *
  * Each change is an *entry*: a *head*, the member's name, and its value. The head has the sort key
  * (4 bytes of the name's hash, or 8 for a score) and then these numbers, each in 7 bits a byte:
@@ -10,7 +19,9 @@
  *     value length << 1 | has a serial
  *     serial, if it has one                 the order in which a hash's fields were inserted
  *
- * The decoders do not trust their input.
+ * For example, adding the member "ab" with a value of 3 bytes and no serial gives the numbers 10
+ * and 6. Words are little-endian. The decoders do not trust their input. levels.h describes the
+ * functions.
  */
 #include "proto/redis/levels.h"
 
@@ -20,8 +31,8 @@
 #include "base/hash.h"
 #include "base/parts.h"
 
-#define ROOT_WORDS  8u
-#define LEVEL_WORDS 9u
+#define ROOT_WORDS  8u /* in struct gb_root, before `levels` */
+#define LEVEL_WORDS 9u /* in struct gb_level_header */
 #define SIGN        (UINT64_C(1) << 63)
 
 /* After its version, a root has the members of the struct in their order. */
@@ -78,6 +89,7 @@ bool gb_root_decode(struct gb_root *out, struct goblin_slice encoded)
         }
         slots |= 1u << out->levels[i].slot;
     }
+    /* An entry by name takes at least 6 bytes: the sort key and two numbers. */
     const struct gb_level_totals *totals = &out->totals;
     return totals->count > 0 && totals->count <= totals->bytes[GB_BY_NAME] / 6 &&
            (uint64_t)totals->bytes[GB_BY_NAME] + totals->bytes[GB_BY_SCORE] <=
@@ -116,6 +128,8 @@ static uint32_t key_bytes(enum gb_order order)
     return order == GB_BY_NAME ? 4 : 8;
 }
 
+/* Writes the number at offset `at`, the lowest 7 bits first, and returns the offset after it. The
+ * top bit of a byte means that another byte follows. */
 static uint32_t write_number(unsigned char *to, uint32_t at, uint32_t number)
 {
     for (; number >= 0x80; number >>= 7) {
@@ -203,6 +217,9 @@ uint32_t gb_levels_hash(struct goblin_slice name)
     return (uint32_t)(gb_hash_bytes(name, 0) >> 32);
 }
 
+/* Maps a score to an integer of the same order. The bits of a negative double rise as its value
+ * falls, so they are inverted. Setting the top bit puts all other scores above the negative
+ * ones. */
 uint64_t gb_levels_key_of(double score)
 {
     uint64_t bits = 0;

@@ -1,10 +1,11 @@
 /*
  * The stored form of a large Redis hash, set or sorted set (docs/internals/server-format.md).
  *
- * As in an LSM tree, such a collection is a stack of *levels*. Each level is a sorted list of
- * *entries*, which add, replace or remove a member of the levels below it. The newest level is in
- * the *root*, the object under the user's key. The older ones, the *tables*, are separate objects
- * (base/parts.h).
+ * So that a small change need not rewrite it, such a collection is a stack of *levels*, as in an
+ * LSM tree. Each level is a sorted list of *entries*, which add, replace or remove a member of the
+ * older levels below it. For example, if an old level adds a and b, and a newer one removes a, the
+ * collection holds only b. The newest level is in the *root*, the object under the user's key. The
+ * older ones, the *tables*, are separate, hidden objects (base/parts.h).
  *
  *     root    version (2)   totals   a header for each level   the newest level   padding
  *     level   id   entries by name   entries by score   their two indexes   padding
@@ -56,14 +57,15 @@ struct gb_level_section {
 };
 
 struct gb_level_header {
-    uint32_t slot; /* of a table: see base/parts.h */
+    uint32_t slot; /* of a table: the number from which its key in the store is derived */
     uint32_t id;
     uint32_t size;
     struct gb_level_section sections[GB_ORDERS];
 };
 
+/* Numbers that describe the whole collection. */
 struct gb_level_totals {
-    uint32_t count;
+    uint32_t count;            /* of members */
     uint32_t bytes[GB_ORDERS]; /* that the members' entries would take in a single level */
     uint32_t last_serial;
     uint32_t last_id;
@@ -72,8 +74,8 @@ struct gb_level_totals {
 
 struct gb_root {
     struct gb_level_totals totals;
-    uint32_t size;
-    uint32_t tables;
+    uint32_t size;   /* of the root object, in bytes */
+    uint32_t tables; /* their number; levels[tables] is the level in the root */
     struct gb_level_header levels[GB_LEVELS_TABLES_MAX + 1]; /* oldest first */
 };
 
@@ -83,7 +85,7 @@ void gb_root_encode(unsigned char *to, const struct gb_root *root);
 /* Decodes the first bytes of a root. Returns false unless all sections lie within their levels. */
 bool gb_root_decode(struct gb_root *out, struct goblin_slice encoded);
 
-/* These return offsets in the level. */
+/* These return the offset in the level at which a section's entries or marks begin. */
 uint32_t gb_level_entries_at(const struct gb_level_header *level, enum gb_order order);
 uint32_t gb_level_marks_at(const struct gb_level_header *level, enum gb_order order);
 
@@ -106,12 +108,15 @@ struct gb_level_skipped {
     uint64_t key; /* of the last entry */
 };
 
-/* Adds the first entries of `encoded` to *skipped, while they are whole, valid and below `key`. */
+/* Speeds up a search for `key`. Skips the first entries of `encoded` for as long as they are
+ * whole, valid and below `key`, and adds their bytes and effects to *skipped. */
 void gb_level_skip(struct gb_level_skipped *skipped, enum gb_order order,
                    struct goblin_slice encoded, uint64_t key);
 
+/* Returns the sort key of a member in the order by name. */
 uint32_t gb_levels_hash(struct goblin_slice name);
-/* Scores and their keys have the same order. Zero has no sign. */
+/* Convert between a score and its sort key, an integer of the same order. Both -0 and 0 give one
+ * key. */
 uint64_t gb_levels_key_of(double score);
 double gb_levels_score_of(uint64_t key);
 

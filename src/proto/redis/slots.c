@@ -1,8 +1,14 @@
 /*
- * Computes the Redis Cluster slot of a key, and parses the *slot map*, the text file that assigns
- * each slot to a server. The file has one line `generation NUMBER`, and for each server a line with
- * its HOST:PORT and its slots. A valid map gives every slot to exactly one server. slots.h has an
- * example.
+ * Computes the Redis Cluster slot of a key, and parses the *slot map*. Redis Cluster hashes each
+ * key to one of 16,384 *slots*, and the map is a text file that gives every slot to exactly one
+ * server. Its *generation* is a version number, which the operator raises with every change:
+ *
+ *     generation 2
+ *     10.0.0.1:6379 0-8191          # ranges or single slots, between blanks or commas
+ *     10.0.0.2:6379 8192-16383
+ *
+ * In the parsed map, owners[slot] is the server's index in `servers` plus one, or 0 for none.
+ * slots.h describes the functions.
  */
 #include "proto/redis/slots.h"
 
@@ -30,6 +36,8 @@ static unsigned crc16(const unsigned char *bytes, size_t len)
     return crc;
 }
 
+/* If the key has a nonempty *hash tag* in braces, only the tag is hashed. So {user1}.name and
+ * {user1}.mail are in the same slot. */
 unsigned gb_slots_of_key(struct goblin_slice key)
 {
     const unsigned char *bytes = key.data;
@@ -80,7 +88,7 @@ bool gb_slots_is_address(const char *text)
             return false;
         }
     }
-    return strspn(address.host, "0.:") < host_len; /* no wildcard */
+    return strspn(address.host, "0.:") < host_len; /* refuses 0.0.0.0 and :: */
 }
 
 unsigned gb_slots_find_server(const struct gb_slot_map *map, const char *address)
@@ -109,7 +117,7 @@ static int parse_generation(struct gb_slot_map *map, char **rest, struct goblin_
     return gb_explain_option(error, "expected 'generation NUMBER', from 1 on");
 }
 
-/* Gives the slots of one word to the last server. */
+/* Gives the slots of one word, such as "7" or "0-8191", to the server that was added last. */
 static int parse_range(struct gb_slot_map *map, const char *word, struct goblin_error *error)
 {
     uint64_t first = 0;

@@ -18,7 +18,7 @@
 #include <goblin/goblin.h>
 
 #define GB_SLOTS             16384u
-#define GB_SLOTS_WORDS       (GB_SLOTS / 64)
+#define GB_SLOTS_WORDS       (GB_SLOTS / 64) /* 64-bit words in a bitmap of all slots */
 #define GB_SLOTS_SERVERS_MAX 1000u
 #define GB_SLOTS_ADDRESS_MAX 128u /* including the terminating NUL */
 
@@ -41,14 +41,16 @@ bool gb_slots_is_address(const char *text);
 /* Returns the server's number as in `owners`, or 0. Names are compared without their case. */
 unsigned gb_slots_find_server(const struct gb_slot_map *map, const char *address);
 
-/* Adds a line of the file, and changes its text. After the last line, call gb_slots_check. Both
- * return GOBLIN_OK, or GOBLIN_EOPTION with a message. */
+/* Adds a line of the file to the map, and overwrites `line` in doing so. After the last line, call
+ * gb_slots_check, which requires a generation and an owner for every slot. Both return GOBLIN_OK,
+ * or GOBLIN_EOPTION with a message. */
 int gb_slots_parse_line(struct gb_slot_map *map, char *line, struct goblin_error *error);
 int gb_slots_check(const struct gb_slot_map *map, struct goblin_error *error);
 /* Reads and checks a whole file into an empty map. Errors: also those of gb_textfile_open. */
 int gb_slots_load(struct gb_slot_map *map, const char *path, struct goblin_error *error);
 
-/* Returns a hash of each slot's address. The order and the layout of the lines do not change it. */
+/* Returns a hash of the assignment of slots to addresses, by which two valid maps can be compared.
+ * The generation and the order and layout of the lines do not change it. */
 uint64_t gb_slots_hash(const struct gb_slot_map *map);
 
 #endif

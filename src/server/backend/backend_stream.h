@@ -3,9 +3,10 @@
  * memory. A protocol begins a stream, writes to it, and then commits or aborts it. Streams belong
  * to the *backend*, the protocols' interface to either a local store or a replicated cluster.
  *
- * The local backend passes the bytes to a goblin_writer. The number of writers is limited by
- * limits.streams and by the store's write buffers. A stream without a writer is not refused: it
- * collects its bytes in the *spool*, the server's temporary file (spool.h), or waits in a queue.
+ * The local backend passes the bytes to a *writer* (goblin_writer), the store's handle for writing
+ * one value in pieces. The number of writers is limited by limits.streams and by the store's write
+ * buffers. A stream without a writer is not refused: it collects its bytes in the *spool*, the
+ * server's temporary file (spool.h), or waits in a queue.
  *
  * A caching proxy also reads a stream back, to serve clients while the value arrives. If the store
  * refuses the value, the proxy *spills* the rest to the spool, only to be read.
@@ -25,7 +26,7 @@ struct gb_stream {
     struct goblin_slice key;
     uint64_t size; /* total length, or GOBLIN_SIZE_UNKNOWN */
     struct goblin_put_options options;
-    unsigned keeps; /* as in struct gb_change */
+    unsigned keeps; /* GOBLIN_KEEP bits: attributes in `options` that come from the old object */
     /* What happens after a commit that does not return GOBLIN_OK: the stream ends, or it stays as
      * after a failed write, so that it can still be read. Only the local backend can keep it. */
     enum { GB_STREAM_ENDS, GB_STREAM_STAYS } if_refused;
@@ -58,7 +59,9 @@ struct gb_stream {
     };
     uint64_t offset;
     size_t len;
-    unsigned ended_before; /* local backend: gb_local.ended when it last asked for space */
+    /* Local backend: the count of released writers and spool space (gb_local.ended) when the stream
+     * last asked for either. A different count shows that another try may succeed. */
+    unsigned ended_before;
     uint8_t state;
     /* This member and the next two are used only by the local backend. `usage` is an enum
      * stream_usage, `resume_state` the state of the call that waits for a writer, and `begun` is
@@ -76,14 +79,15 @@ void gb_backend_stream_begin(struct gb_loop *loop, struct gb_stream *stream);
 void gb_backend_stream_write(struct gb_stream *stream, const void *data, size_t len);
 /* Reads back bytes that have been written. Local backend only. Result: as for a write. */
 void gb_backend_stream_read(struct gb_stream *stream, uint64_t offset, void *to, size_t len);
-/* Like a write, for a stream that will only be read and aborted. Takes no space in the store. The
- * bytes before `needed_from` cannot be read afterwards. Local backend only. */
+/* Appends `data` to the spool instead of the store, for a stream that will only be read and
+ * aborted. The bytes before the offset `needed_from` may be dropped, and cannot be read afterwards.
+ * Local backend only. */
 void gb_backend_stream_spill(struct gb_stream *stream, const void *data, size_t len,
                              uint64_t needed_from);
 /* Begins a stream that takes only spills, the first of them at `offset`. It is ready at once. */
 void gb_backend_stream_begin_spill(struct gb_loop *loop, struct gb_stream *stream, uint64_t offset);
-/* Returns whether the spool has ample space for spills. Once it returns false, the remaining space
- * is needed for the spills that keep a proxy's origins from timing out. */
+/* Returns whether the spool has ample space for spills. Once it returns false, spill only what must
+ * be read from an origin server to keep that server from timing out. */
 bool gb_backend_stream_may_spill_freely(const struct gb_stream *stream);
 /* Stores the value and ends the stream. Result: that of goblin_writer_commit. */
 void gb_backend_stream_commit(struct gb_stream *stream);

@@ -1,7 +1,8 @@
 /*
  * A first-in, first-out queue of bytes that keeps its contents in the *spool*, the server's
- * temporary file. The caching proxy uses it for slow clients. spool_queue.h shows how its owner
- * calls it.
+ * temporary file. The caching proxy uses it for slow clients. The queue's *owner* runs on an event
+ * loop. It appends and takes what it can, calls gb_spool_queue_run, and tries again when the queue
+ * calls its `wake` function (spool_queue.h).
  *
  * Problem: An event loop must not wait for a file. And thousands of queues may wait for slow
  * clients at once, so a waiting queue should hold no memory.
@@ -14,8 +15,9 @@
  * The owner appends to `filling` while a job writes `writing` to the spool. The same job frees the
  * spool's space of the bytes that have been taken, and reads the next bytes into a third buffer,
  * `front`, from which the owner takes them. If the spool holds nothing, the owner takes from the
- * other two buffers directly. Each buffer comes from the spare memory of the network pool or from
- * memory that the owner has reserved, and is freed as soon as it is empty.
+ * other two buffers directly. Each buffer comes from memory that the owner has reserved, or from
+ * *spare* memory, the unused part of the server's budget for network buffers. It is freed as soon
+ * as it is empty.
  *
  * Invariants: While a job runs, the loop touches only `filling` and `len`. `front` is a copy of the
  * spool's bytes from `head` on. Taking bytes never fails for lack of memory.
@@ -99,7 +101,8 @@ static bool try_allocate(struct gb_loop *loop, struct buffer *buffer, size_t cap
 }
 
 /* Allocates a buffer of `capacity` bytes, or a smaller one if memory is short. Returns false if
- * even that fails. */
+ * even that fails. A large buffer only adds speed, so it asks with GB_LIMITS_FOR_SPEED, which is
+ * refused sooner than GB_LIMITS_FOR_COPY. */
 static bool allocate(struct gb_spool_queue *queue, struct buffer *buffer, size_t capacity)
 {
     struct gb_loop *loop = queue->loop;
@@ -179,6 +182,7 @@ static void end_disposal(struct gb_job *job)
     free(queue);
 }
 
+/* Frees the queue. Releasing its space in the spool may block, so a last job does that. */
 static void dispose(struct gb_spool_queue *queue)
 {
     free_buffer(queue, &queue->front);
@@ -300,8 +304,8 @@ void gb_spool_queue_release(struct gb_spool_queue *queue)
 
 /* ---- jobs ----------------------------------------------------------------------------------- */
 
-/* Returns whether the file system can take `len` more bytes beside the files that the store has yet
- * to allocate there. */
+/* Returns whether the file system can take `len` more bytes in addition to the files that the store
+ * has yet to allocate there. The spool must not use up the store's disk space. */
 static bool leaves_space_for_store(const struct gb_spool_queue *queue, size_t len)
 {
     const struct gb_context *context = queue->loop->context;
@@ -358,6 +362,8 @@ static void end_job(struct gb_job *job)
     queue->wake(queue->arg);
 }
 
+/* Gives `front` a buffer for the next read. Without memory it uses `fallback_front`, so that the
+ * queue can always be emptied. */
 static void prepare_front(struct gb_spool_queue *queue)
 {
     const size_t len = gb_min(queue->read_bytes, queue->spooled.len - queue->head);

@@ -21,8 +21,8 @@
 struct gb_spool_queue;
 
 /* Creates a queue that holds up to `max_bytes`. It may use `reserved_bytes` of RAM, which the owner
- * has reserved, and takes any more from the spare memory of the network pool. Returns NULL if
- * memory is short. */
+ * has reserved, and takes any more from the unused part of the server's budget for network buffers.
+ * Returns NULL if memory is short. */
 struct gb_spool_queue *gb_spool_queue_create(struct gb_loop *loop, uint64_t max_bytes,
                                              size_t reserved_bytes, void (*wake)(void *arg),
                                              void *arg);
@@ -38,6 +38,7 @@ int gb_spool_queue_error(const struct gb_spool_queue *queue);
 /* Returns how many bytes can be appended now. If the queue needs a new buffer for them, it tries to
  * get one of `buffer_bytes`. */
 size_t gb_spool_queue_space(struct gb_spool_queue *queue, size_t buffer_bytes);
+/* Copies `len` bytes into the queue: at least one, and at most what gb_spool_queue_space allows. */
 void gb_spool_queue_append(struct gb_spool_queue *queue, const void *data, size_t len);
 
 /* Returns the queue's first bytes, if they are in RAM and no job is running. If they are only in

@@ -1,7 +1,13 @@
 /*
- * Keeps one list, in order of arrival, of the requests of all event loops that wait for memory in a
- * cluster node's budget for requests. A request has its turn when it fits in the budget and no
- * older request in the list does. turn.h gives the reasons and an example.
+ * Decides which request gets memory next from a cluster node's budget for requests in progress.
+ * Several event loops share that budget. Without a common order, the loop that returns memory would
+ * always give it to its own waiting requests.
+ *
+ * So the requests of all loops that must wait are kept in one list, in order of arrival. A request
+ * has its *turn* when it fits in the budget and no older request in the list does. For example,
+ * with 1 MiB free, a request for 100 KiB passes an older one for 2 MiB, but yields to an older one
+ * for 500 KiB. A request that leaves the list makes all waiters try again, because some may have
+ * yielded to it. turn.h describes the calls.
  */
 #include "server/backend/turn.h"
 
@@ -26,7 +32,7 @@ bool gb_turn_try(struct gb_loop *loop, struct gb_turn *turn, uint64_t bytes)
         if (turn->bytes == 0) {
             TAILQ_INSERT_TAIL(&all->turns, turn, link);
         }
-        turn->bytes = gb_max(bytes, 1);
+        turn->bytes = gb_max(bytes, 1); /* 0 would mean that it is not in the list */
     }
     (void)pthread_mutex_unlock(&all->lock);
     return has_turn;
