@@ -1,12 +1,18 @@
 /*
- * Keeps a separate connection to the origin server for each client that logs in with NTLM or
- * Negotiate, because these schemes authenticate the connection. A *login* holds that connection in
- * a private libcurl pool. origin_request.c reports the start and end of each of the client's
- * *transfers*, its requests to the origin. Between transfers the login is *idle*, and waits in a
- * list from which connections are closed when there are too many.
+ * Keeps a separate connection from the proxy to the origin server for each client that logs in with
+ * NTLM or Negotiate. These schemes authenticate the connection, so another client that used it
+ * would act as the same user.
  *
- * A login is in a *handshake* while its last response was a 401. It may then have a *place*, a
- * transfer that the admission queue keeps free for its next request. origin_login.h has the rules.
+ * A *login* holds that connection in a private libcurl connection pool. origin_request.c reports
+ * the start and end of each of the client's *transfers*, its requests to the origin. Between
+ * transfers the login is *idle*, and waits in a list from which connections are closed when there
+ * are too many.
+ *
+ * Logging in takes several requests on one connection, and a login is in that *handshake* while its
+ * last response was a 401. Closing the connection then would make the login fail, so handshakes are
+ * closed last. They may also have a *place*: the admission queue, which limits the number of
+ * simultaneous transfers, keeps one free for the login's next request. At most half of the
+ * transfers are kept in that way. origin_login.h has the rules.
  */
 #include "server/origin/origin_login.h"
 
@@ -31,7 +37,7 @@ struct gb_origin_login {
     struct gb_deadline stall;    /* armed while the login is idle in a handshake */
     bool is_handshaking;
     bool has_place;
-    bool is_interrupted; /* it was disconnected in a handshake, and its client has yet to hear */
+    bool is_interrupted; /* disconnected in a handshake; its client has yet to get the 503 */
     bool is_released;    /* its client has gone, so the end of its last transfer frees it */
 };
 
@@ -78,6 +84,7 @@ static void end_handshake(struct gb_origin_login *login)
     }
 }
 
+/* Ends a handshake that its client has not continued for STALL_MS. */
 static void on_stall(struct gb_deadline *stall)
 {
     struct gb_origin_login *login = GB_CONTAINER_OF(stall, struct gb_origin_login, stall);

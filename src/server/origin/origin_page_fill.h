@@ -1,12 +1,26 @@
 /*
- * A *page fill* is a fill whose response is cut into pages as it passes. origin_page_fill.c
- * describes the method, origin_paging.h the records, and docs/adr/0036-pages.md the reasons.
+ * Caches a large response of the origin server in *pages*, pieces of a fixed size that are stored
+ * as separate objects, while clients download it. The object's *record* holds its headers, its size
+ * and the page size.
  *
- * The followers of a page fill are its *readers*. Their positions, and those of the window, are
- * offsets in the object. A reader takes the latest bytes from the window, and earlier ones from the
- * store.
+ * A *fill* is one request to the origin, which several clients can share. A *page fill* is a fill
+ * whose response is cut into pages as it passes through the *window*, a ring buffer with the latest
+ * bytes. Each client has a handle on the fill, a struct gb_origin_follower, and is here called a
+ * *reader*:
  *
- * Threads: the functions that take a follower run on its loop, the others on the fill's home loop.
+ *     origin -> window -> store, one page at a time
+ *                 |         |
+ *                 +---------+-> readers
+ *
+ * A reader that keeps up takes its bytes from the window, and a slower one from the stored pages.
+ * The page fill pauses when it is too far ahead of its fastest reader. All positions are offsets in
+ * the object, and a *span* is a range of them that excludes its end. A response has *matched* once
+ * its headers have shown that it belongs to the record's version of the object.
+ *
+ * origin_page_fill.c describes the method, and docs/adr/0036-pages.md the reasons.
+ *
+ * Threads: the functions that take a reader run on that client's event loop. The others run on the
+ * fill's *home loop*, the event loop that runs the request to the origin.
  */
 #ifndef GB_SERVER_ORIGIN_PAGE_FILL_H
 #define GB_SERVER_ORIGIN_PAGE_FILL_H
@@ -24,7 +38,7 @@ struct gb_origin_fill;
 enum gb_origin_plan {
     GB_ORIGIN_PLAN_NONE,   /* the page fill is between two pages */
     GB_ORIGIN_PLAN_PUT,    /* they are collected in the window, and stored by one put */
-    GB_ORIGIN_PLAN_STREAM, /* they are stored through a stream, because the window is small */
+    GB_ORIGIN_PLAN_STREAM, /* they are stored piece by piece, because the window is small */
     GB_ORIGIN_PLAN_SKIP,   /* the store has the page already */
     GB_ORIGIN_PLAN_PASS,   /* they only pass to the readers */
     GB_ORIGIN_PLAN_STOP,   /* no reader wants them, so the transfer is ending */
@@ -37,14 +51,16 @@ struct gb_page_fill {
     enum gb_origin_plan plan;
     struct gb_origin_span page;     /* the part of `body` that is in the current page */
     struct gb_origin_span unstored; /* the latest bytes that readers cannot get from the store */
-    int status;
-    uint64_t damaged; /* 1 + a page that is stored again, although it exists; or 0 */
-    /* The window does not wait for the fastest reader before it has received this offset. */
+    int status;                     /* the HTTP status of the response */
+    uint64_t damaged; /* 1 + the number of a stored page that is unreadable and is replaced; or 0 */
+    /* The window waits briefly for the fastest reader before it overwrites unread bytes. Once the
+     * timer `hurry` has ended such a wait, there is no other until this offset has been
+     * received. */
     uint64_t hurried_until;
     struct gb_deadline hurry;
-    struct gb_origin_pause pause;
-    uint64_t paused_at; /* the readers' pace when that began */
-    size_t accepted;    /* bytes that libcurl will offer again after a pause, and that were taken */
+    struct gb_origin_pause pause; /* lets the proxy close a paused transfer if others wait */
+    uint64_t paused_at;           /* the readers' position when that pause began */
+    size_t accepted; /* bytes that libcurl will offer again after a pause, and that were taken */
     char key[GB_ORIGIN_PAGE_KEY_MAX];
 };
 
@@ -53,7 +69,7 @@ struct gb_page_fill {
 /* Where a page fill has a byte of the object. */
 enum gb_origin_place {
     GB_ORIGIN_PLACE_WINDOW,  /* gb_origin_read returns it now */
-    GB_ORIGIN_PLACE_COMING,  /* the headers, the byte or its page are pending; `wake` follows */
+    GB_ORIGIN_PLACE_COMING,  /* it is not readable yet; the reader's `wake` will be called */
     GB_ORIGIN_PLACE_PASSED,  /* it has left the window, and is either in the store or lost */
     GB_ORIGIN_PLACE_NOWHERE, /* the page fill does not cover it, or has ended before it */
 };
@@ -72,19 +88,20 @@ struct gb_origin_span gb_page_fill_span(const struct gb_origin_follower *reader)
 /* Returns whether the page fill will deliver all of these bytes, in its window or through the
  * store. */
 bool gb_page_fill_delivers(const struct gb_origin_follower *reader, struct gb_origin_span missing);
-/* Follows an earlier page fill of the same record that has matched and will deliver these bytes,
- * with the reader's `wake`. Returns NULL if there is none. */
+/* Returns a new follower, with the reader's `wake` callback, of an earlier page fill of the same
+ * record that has matched and will deliver these bytes. Returns NULL if there is none. */
 struct gb_origin_follower *gb_page_fill_follow_earlier(const struct gb_origin_follower *reader,
                                                        struct gb_origin_span missing);
 /* Returns whether the page fill has ended, and has nothing for the reader that the store lacks. */
 bool gb_page_fill_is_spent(const struct gb_origin_follower *reader);
-/* Returns the status of the page fill's response. Its `head` describes the whole object instead. */
+/* Returns the HTTP status that the origin sent, such as 206. The headers that the follower exposes
+ * describe the whole object instead. */
 int gb_page_fill_status(const struct gb_origin_follower *reader);
 
 /* ---- for the fill --------------------------------------------------------------------------- */
 
-/* Returns whether a reader that lacks these bytes may join the fill. The caller holds the table's
- * lock. Threads: any. */
+/* Returns whether a reader that lacks these bytes may join the fill. The caller holds the lock of
+ * the table of running fills. Threads: any. */
 bool gb_page_fill_may_join(struct gb_origin_fill *fill, uint64_t record_id,
                            struct gb_origin_span missing);
 /* Makes the fill a page fill for `body`, the bytes of its response. */

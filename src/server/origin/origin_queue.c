@@ -1,25 +1,27 @@
 /*
- * Admits work for the origin. See origin_queue.h.
+ * Admits, queues or refuses the caching proxy's work for the origin server (origin_queue.h).
  *
- * Problem: An origin may be slow or silent, and so may the clients that read its responses. Their
- * transfers and the requests that wait for one must not take the memory, descriptors or connections
- * that hits need, nor exceed --memory.
+ * Problem: An origin may be slow or silent, and so may the clients that read its responses. The
+ * *transfers* (requests to the origin) and the requests that wait for one must not take the memory,
+ * descriptors or connections that cache hits need, nor exceed --memory.
  *
- * Method: A request is counted as a *client* when it first needs the origin, and a transfer
- * reserves memory for its smallest buffers and its connection before anything is allocated. Both
- * succeed only if the network pool is, or can grow, large enough for the shares of needed_pool. A
- * transfer that cannot take its reservation waits in a lane that depends on its client and its
- * route, and the lanes take turns. Queue entries are called when a transfer ends or memory returns
- * (retry.h). While any wait, a timer closes the transfers that have been paused longest.
+ * Method: A request is counted as a *client* when it first needs the origin. A transfer takes a
+ * *reservation* for its smallest buffers and its connection before anything is allocated. Both come
+ * from the *pool*, the server's memory for network buffers. The *share* sums them over all event
+ * loops. A transfer that cannot start waits as a *queue entry* in a *lane*, a list that is chosen
+ * by the client's address and path, and the lanes take turns. When a transfer ends or memory
+ * returns, entries are *called*: their reservation is set aside and they are woken. While any wait,
+ * a timer closes the transfers that have been paused longest for slow clients.
  *
- * A transfer starts only if the resources would suffice for its *margin* of further ones
- * (origin_routes.h). The queue entry with the smallest margin is called first. So that it starves
- * no other, the place of a transfer that was not quick goes to the lane whose turn it is.
+ * Each *route*, a group of similar URLs, has a *margin* (origin_routes.h): with a margin of 3, a
+ * transfer starts only if the resources would suffice for 3 more. Slow routes get large margins, up
+ * to the *reserve*, and the entry with the smallest margin is called first. So that no entry
+ * starves, the end of a transfer that was not quick favours the lane whose turn it is.
  *
- * Invariants: The reservations of clients and transfers are at most half of the pool. Neither kind
- * can take all of that half, so a queue has space and keeps moving. No new transfer passes a
- * waiting queue entry of its loop unless its margin is smaller or its login has a place
- * (origin_login.h), and no queue entry waits longer than the timeout.
+ * Invariants: Clients take at most 3/8 of the pool, transfers 1/4, and both together half, so a
+ * queue has space and keeps moving. No new transfer passes a waiting entry of its loop unless its
+ * margin is smaller or it has a *place*, a transfer kept free for an NTLM or Negotiate handshake
+ * (origin_login.h). No entry waits longer than the timeout.
  */
 #include "server/origin/origin_queue.h"
 
@@ -33,7 +35,7 @@
 /* Idle connections outlast all requests, so they count as the program's own memory. */
 #define IDLE_BYTES_MAX (4 * GB_MIB)
 
-#define REVIEW_MS    100
+#define REVIEW_MS    100  /* between searches for paused transfers to close */
 #define PAUSE_MIN_MS 1000 /* a shorter pause is not worth a new request */
 #define CALL_MS      250  /* how long a reservation stays set aside */
 
@@ -150,8 +152,8 @@ void gb_origin_share_give(struct gb_origin_share *share, struct gb_loop *loop,
 
 /* ---- transfers and their connections -------------------------------------------------------- */
 
-/* Makes libcurl keep no more connections than have a reservation. It applies the second limit when
- * a transfer ends, before the admission queue hears of that. */
+/* Publishes `running`, and makes libcurl keep no more connections than have a reservation. libcurl
+ * applies MAXCONNECTS when a transfer ends, before `running` falls; hence the 1 less. */
 static void publish_counts(struct gb_origin_queue *queue)
 {
     const unsigned idle =
@@ -221,14 +223,14 @@ static unsigned count_running(const struct gb_origin_queue *queue)
     return running;
 }
 
-/* Clients leave the listeners' reserves and an eighth of the other connections to hits. */
+/* Returns the limit on clients. They leave an eighth of the shared connections to cache hits. */
 static unsigned clients_max(const struct gb_origin_queue *queue)
 {
     const unsigned shared = gb_limits_shared_slots(queue->loop->limits);
     return shared - shared / 8;
 }
 
-/* Returns the largest margin. */
+/* Returns the reserve, which is the largest possible margin. */
 static unsigned count_reserve(const struct gb_origin_queue *queue)
 {
     return count_running(queue) / RUNNING_PER_RESERVED;
@@ -243,8 +245,7 @@ static unsigned margin_of(const struct gb_origin_queue *queue, const struct gb_o
     return margin;
 }
 
-/* Returns the resource that would not suffice for a transfer of `bytes` and `margin` average
- * ones. */
+/* Returns the resource that is short for a transfer of `bytes` plus `margin` average ones. */
 static enum gb_origin_shortage check_margin_locked(const struct gb_origin_queue *queue,
                                                    uint64_t bytes, unsigned margin)
 {
@@ -343,8 +344,8 @@ static void report_shortage(struct gb_origin_queue *queue, enum gb_origin_shorta
 
 /* ---- event streams -------------------------------------------------------------------------- */
 
-/* Returns how many transfers must be possible beside so many event streams: those themselves, the
- * largest margin, and the request that has it. */
+/* *Event streams* are responses that may never end. Returns how many transfers must be possible
+ * with so many of them: the streams, the largest margin, and the request that has that margin. */
 static unsigned with_reserve(unsigned event_streams)
 {
     return event_streams + event_streams / RUNNING_PER_RESERVED + 1;
@@ -361,8 +362,8 @@ static enum gb_origin_shortage check_event_stream_locked(const struct gb_origin_
     if (needed > clients_max(queue)) {
         return GB_ORIGIN_SHORT_OF_CONNECTIONS;
     }
-    /* The average is too low by the connections that need no memory of the pool, and a page may
-     * have longer headers than an event stream. */
+    /* Add 1/16 to the average, which is too low: some connections need no memory of the pool, and
+     * other responses may have longer headers than an event stream. */
     const uint64_t running = gb_max(count_running(queue), 1);
     const uint64_t transfer_bytes = share->bytes[GB_ORIGIN_MEMORY_TRANSFERS] / running / 16 * 17;
     const uint64_t client_bytes =
@@ -437,6 +438,8 @@ static void dequeue(struct gb_origin_queue_entry *queue_entry,
     queue_entry->state = state;
 }
 
+/* Finds the entry whose turn it is, and the first with the smallest margin. The result is reused
+ * until the lanes change or a transfer starts or ends, which `changes` counts. */
 static struct gb_origin_candidates find_candidates(struct gb_origin_queue *queue)
 {
     struct gb_origin_candidates found = {.margin = UINT_MAX};
@@ -467,9 +470,8 @@ static struct gb_origin_candidates find_candidates(struct gb_origin_queue *queue
     return found;
 }
 
-/* Sets the reservation aside for waiting queue entries, for as long as it can be taken. With
- * `by_turn`, the first place goes to the lane whose turn it is, unless it may be the last of the
- * reserve. */
+/* Calls waiting entries for as long as their reservations can be taken. With `by_turn`, the first
+ * call goes to the lane whose turn it is, unless an entry with a margin of 0 is waiting. */
 static void call_queue_entries(struct gb_origin_queue *queue, bool by_turn)
 {
     for (; queue->waiting > 0; by_turn = false) {
@@ -512,8 +514,8 @@ void gb_origin_queue_leave(struct gb_origin_queue *queue, const struct gb_origin
     call_queue_entries(queue, !was_quick);
 }
 
-/* Returns the longest pause that may be closed, or NULL. No route gains at the expense of one with
- * a smaller margin. */
+/* Returns the longest pause that may be closed, or NULL. A transfer is not closed in favour of
+ * entries whose margin is larger than its own. */
 static struct gb_origin_pause *find_closable(struct gb_origin_queue *queue)
 {
     unsigned margin = count_reserve(queue);
@@ -527,7 +529,7 @@ static struct gb_origin_pause *find_closable(struct gb_origin_queue *queue)
     return pause != NULL && pause->since_ms + PAUSE_MIN_MS <= queue->loop->now_ms ? pause : NULL;
 }
 
-/* Closes this loop's part of as many paused transfers as queue entries wait. */
+/* Closes one paused transfer for each waiting entry, divided evenly among the loops. */
 static void on_review(struct gb_deadline *review)
 {
     struct gb_origin_queue *queue = GB_CONTAINER_OF(review, struct gb_origin_queue, review);
@@ -641,9 +643,9 @@ static bool is_lane_empty(const struct gb_origin_queue *queue,
     return TAILQ_EMPTY(&queue->lanes[queue_entry->lane % GB_ORIGIN_QUEUE_LANES]);
 }
 
-/* Returns whether clients have nearly used up their slots or their memory. Half of the rest is for
- * empty lanes, so that one client or route cannot fill the queue for all. The other half is for
- * requests that need not wait. */
+/* Returns whether a new entry is refused, because 1/16 more clients would exceed their connections
+ * or memory. In an empty lane the test is 1/32, so that one client or route cannot fill the queue
+ * for all. The last 1/32 is left for requests that need not wait. */
 static bool is_full(struct gb_origin_queue *queue, const struct gb_origin_queue_entry *queue_entry)
 {
     struct gb_origin_share *share = queue->share;

@@ -1,14 +1,27 @@
 /*
- * The admission queue. It admits work for the origin once its whole *reservation*, the memory that
- * it needs to finish, can be taken, and queues or refuses the rest. origin_queue.c describes the
- * method, and docs/adr/0054-one-admission-queue.md the reasons.
+ * The *admission queue* of the caching proxy. It limits the work for the *origin*, the web server
+ * behind the proxy, so that a slow origin cannot use up the memory and connections that cache hits
+ * need.
  *
- * A *transfer* is one request to the origin. A request that needs a transfer and cannot have one
- * waits with only its *queue entry*. It is woken when the reservation has been set aside for it,
- * and then tries again: it may no longer need the transfer.
+ * A request that needs the origin is first counted as a *client*. It then asks for a *transfer*,
+ * one request to the origin. A transfer starts only if its whole *reservation*, the memory that it
+ * needs to finish, can be taken from the *pool*, the server's memory for network buffers. Otherwise
+ * the request waits with only its *queue entry*, or is refused. The entry is *called* when the
+ * reservation has been set aside for it. The request is then woken and tries again; it may no
+ * longer need the transfer. The usual order is gb_origin_queue_admit_client, gb_origin_queue_enter
+ * (again after each wake), gb_origin_queue_leave and gb_origin_queue_entry_fini.
  *
- * Threads: an admission queue and its queue entries belong to one loop. Any thread may use the
- * share.
+ * Two rules keep the queue fair. Entries wait in *lanes*, lists that are chosen by the client's
+ * address and the start of the path, and that take turns. And each *route*, a group of similar
+ * URLs, has a *margin*: the number of free transfers that it must leave to other routes. For
+ * example, if slow requests for /search hold most transfers, another one gets a large margin and
+ * waits, while a request for /logo.png starts. The largest margin, the *reserve*, is an eighth of
+ * all transfers.
+ *
+ * origin_queue.c describes the method, and docs/adr/0054-one-admission-queue.md the reasons.
+ *
+ * Threads: each event loop has its own queue, to which its entries belong. Any thread may use the
+ * *share*, which has the totals of all loops.
  */
 #ifndef GB_SERVER_ORIGIN_QUEUE_H
 #define GB_SERVER_ORIGIN_QUEUE_H
@@ -32,7 +45,7 @@ enum gb_origin_shortage {
     GB_ORIGIN_SHORT_OF_DESCRIPTORS,
     GB_ORIGIN_SHORT_OF_TRANSFERS,   /* --origin-connections */
     GB_ORIGIN_SHORT_OF_CONNECTIONS, /* --connections */
-    GB_ORIGIN_SHORT_OF_LOGINS,      /* a handshake has lost its connection (origin_login.h) */
+    GB_ORIGIN_SHORT_OF_LOGINS,      /* an NTLM or Negotiate login lost its connection */
 };
 
 /* The kinds of memory that work for the origin holds. */
@@ -86,7 +99,8 @@ struct gb_origin_queue_entry {
     void *arg;
 };
 
-/* A transfer that is paused, and that its client can replace by a later one. */
+/* A transfer that is paused because its client reads slowly. It may be closed in favour of waiting
+ * requests, because the client can fetch the rest with a later transfer. */
 struct gb_origin_pause {
     TAILQ_ENTRY(gb_origin_pause) link;
     int64_t since_ms;
@@ -110,6 +124,8 @@ struct gb_origin_candidates {
     uint64_t changes; /* starts and ends of transfers, when they were chosen */
 };
 
+/* One loop's queue. A *login* is a client's private connection for NTLM or Negotiate. During its
+ * handshake, a *place* (one transfer) may be kept free for its next request (origin_login.h). */
 struct gb_origin_queue {
     struct gb_origin_share *share;
     struct gb_loop *loop;
@@ -153,12 +169,13 @@ int gb_origin_queue_enter(struct gb_origin_queue *queue, struct gb_origin_queue_
 void gb_origin_queue_leave(struct gb_origin_queue *queue, const struct gb_origin_route *route,
                            uint64_t bytes);
 
-/* Counts a running transfer as an event stream, which may never end. Returns false if the event
- * streams would then leave other requests less than the reserve. */
+/* Counts a running transfer as an *event stream* (server-sent events), which may never end. Returns
+ * false if the event streams would then leave other requests less than the reserve. */
 bool gb_origin_queue_begin_event_stream(struct gb_origin_queue *queue);
 void gb_origin_queue_end_event_stream(struct gb_origin_queue *queue);
 
-/* Makes libcurl's common pool keep `count` fewer idle connections. */
+/* Reports that `count` logins have an idle connection. libcurl then keeps as many fewer idle
+ * connections for other requests. */
 void gb_origin_queue_set_idle_logins(struct gb_origin_queue *queue, unsigned count);
 
 /* Gives up the queue entry's place in the queue, or the reservation that was set aside for it. */
@@ -168,7 +185,8 @@ void gb_origin_queue_entry_fini(struct gb_origin_queue_entry *queue_entry);
 /* Returns a text for the client that names the resource. */
 const char *gb_origin_shortage_text(enum gb_origin_shortage shortage);
 
-/* Lets the admission queue call `close` while other requests wait. The pause has ended by then. */
+/* Marks a transfer as paused. While other requests wait, the queue may end the pause and call
+ * `close`, which must end the transfer. */
 void gb_origin_queue_begin_pause(struct gb_origin_queue *queue, struct gb_origin_pause *pause,
                                  const struct gb_origin_route *route,
                                  void (*close)(struct gb_origin_pause *pause));

@@ -4,8 +4,11 @@
  * server's temporary file (spool_queue.h). The queue reads and writes that file on a worker thread;
  * the client's request is suspended meanwhile, and the queue resumes it.
  *
- * Later the bytes are sent through the request's *follower*, its handle on the exchange with the
- * origin (origin.h). http_collect.h describes the order of the calls and the limits.
+ * gb_http_collect_begin creates the queue, and gb_http_collect_add appends each piece of the body.
+ * Collecting ends with the body, or earlier if the queue is full; the rest then follows at the
+ * client's pace. gb_http_collect_send passes the collected bytes to the request's *follower*, its
+ * handle on the exchange with the origin (origin.h). Both return true when their stage is finished.
+ * http_collect.h has the limits.
  */
 #include "server/http/proxy/http_collect.h"
 

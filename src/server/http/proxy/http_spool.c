@@ -77,7 +77,8 @@ static uint64_t read_turnover(struct gb_http *http)
 }
 
 /* Returns whether the store has written so much, since the first call for this response, that the
- * object may soon be evicted. That first call also marks the next pages of a hit as accessed. */
+ * object may soon be evicted. That first call also marks the next pages of a hit as accessed.
+ * `first_turnover` holds the turnover plus 1, so that 0 can mean that there was no call yet. */
 static bool may_lose_stored_source(struct gb_http_conn *conn)
 {
     struct gb_http_spool *spool = &conn->request.origin->spool;
@@ -93,6 +94,8 @@ static bool may_lose_stored_source(struct gb_http_conn *conn)
            conn->http->loop->context->disk_bytes / TURNOVER_SHARE;
 }
 
+/* Applies the two cases at the top of this file. `follower` is the request's handle on a transfer
+ * from the origin, and NULL if it has none. */
 static bool is_source_at_risk(struct gb_http_conn *conn)
 {
     struct gb_origin_follower *follower = conn->request.origin->follower;

@@ -1,7 +1,9 @@
 /*
- * Keeps a slow client of the proxy from holding up the origin server. The part of a response that
- * such a client has not taken yet is moved to the *spool*, the server's temporary file, and sent
- * from there. http_spool.c describes when and how.
+ * Keeps a slow client of the caching proxy from holding up the origin, the web server behind the
+ * proxy. While a client's socket is full, a timer measures its speed. If the client is slow, the
+ * rest of its response is moved to the *spool*, the server's temporary file, and sent from there.
+ * That is done only if the origin is waiting for this client, or if the cached object may be
+ * evicted before the client has read it. http_spool.c has the details.
  *
  * A response's *producer* is the function that writes its body. For a request that involves the
  * origin, http_session.c calls gb_http_spool_produce instead of the producer.
@@ -21,7 +23,7 @@ struct gb_http_spool {
     int64_t since_ms;
     uint64_t bytes_out;
     /* 1 + the bytes that the store had written to its drives when the client was first found slow;
-     * 0 until then. */
+     * 0 until then. The more the store has written since, the sooner it may evict the object. */
     uint64_t first_turnover;
     bool is_complete; /* the producer has written the whole body */
 };
