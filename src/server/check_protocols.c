@@ -1,13 +1,17 @@
 /*
- * The part of `--check-config` that asks each configured protocol whether it could start, without
- * starting the server. A protocol's `check` function (loop/protocol.h) gets a description of the
- * listeners that would be opened, and the store's directories and mode.
+ * The part of `--check-config` that asks each configured protocol (such as Redis or HTTP) whether
+ * it could start, without starting the server. A protocol's optional `check` function
+ * (loop/protocol.h) returns the error that its start would. It gets a description of the listeners
+ * that would be opened, the store's directories and mode, and a flag for whether the store
+ * has objects. The first error ends the check.
  */
 #include <errno.h>
 
 #include "server/server_internal.h"
 
-/* Describes the TCP listeners that the start would open, and returns their number. */
+/* Describes the TCP listeners that the start would open, and returns their number. A host name may
+ * resolve to several addresses, `places`. Those that this host cannot bind, such as ::1 without
+ * IPv6, are left out. */
 static unsigned describe_listeners(struct gb_listener out[GB_LOOP_LISTENERS_MAX],
                                    const struct gb_server_options *options)
 {

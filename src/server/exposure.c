@@ -1,8 +1,16 @@
 /*
  * Decides whether a listener is *exposed*: whether it lets clients without credentials do so much
- * that the operator should be warned. The decision compares the listener's anonymous access and its
- * *scope*, from where it can be reached, with those of the other listeners. An address that cannot
- * be resolved counts as reachable from the network. exposure.h states the rule.
+ * that the operator should be warned.
+ *
+ * The *scope* of a listener is the area that can reach it. From the narrowest to the widest, it
+ * is a unix socket's file, this host, or the network. An address that cannot be resolved counts as
+ * the network. A TCP listener is exposed in two cases:
+ * - Anyone can write through it, and its scope is the network.
+ * - Anyone can read or write through it, although a listener of the same or a narrower scope
+ *   requires credentials for that. All listeners reach the same store, so a memcached port without
+ *   a password on localhost undermines a Redis port with a password on localhost.
+ *
+ * exposure.h lists the levels of anonymous access.
  */
 #include "server/exposure.h"
 

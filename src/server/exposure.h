@@ -27,7 +27,7 @@ enum gb_anonymous_level {
     GB_ANONYMOUS_PUBLIC_READ, /* reads are meant to be public; writes need credentials */
     GB_ANONYMOUS_READ,
     GB_ANONYMOUS_WRITE,
-    GB_ANONYMOUS_UNKNOWN, /* a reload could not read the file, so the former rules still apply */
+    GB_ANONYMOUS_UNKNOWN, /* a reload could not read the credentials; the former still apply */
 };
 
 struct gb_anonymous_access {

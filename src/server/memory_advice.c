@@ -1,8 +1,11 @@
 /*
- * Converts the memory that a store needs to open into the value of --memory that would give it as
- * much. The store gets only a part of --memory, so the conversion reverses the server's division of
- * the memory (sizing.h), and in a cluster the node's too. The result goes into the error message of
- * a failed open; see memory_advice.h.
+ * Makes the error of a store that lacks memory to open name a sufficient value of --memory.
+ *
+ * The server gives the store only a part of --memory, and keeps the rest for itself, the network
+ * and, in a cluster, replication. A store that asks for 900 MiB would thus mislead the operator,
+ * because --memory 900M gives it less. So the store calls total_memory, which reverses the server's
+ * division of the memory (sizing.h) and rounds up to whole MiB. After the failed open,
+ * gb_memory_advice_explain rewrites the messages that would still name the store's own part.
  */
 #include "server/memory_advice.h"
 
@@ -14,6 +17,7 @@
 #include "base/units.h"
 #include "server/sizing.h"
 
+/* The store's callback. Returns and remembers the --memory that gives the store `store_bytes`. */
 static uint64_t total_memory(void *arg, uint64_t store_bytes)
 {
     struct gb_memory_advice *advice = arg;
@@ -53,7 +57,8 @@ static const char *format_memory(char text[GB_UNITS_TEXT], const struct gb_serve
 
 /* The store asks for more memory with GOBLIN_EOPTION if its fixed tables do not fit, and with
  * -ENOMEM if its keys do not. The message about keys already has the converted size and names no
- * present limit, so it stays as it is. */
+ * present limit, so it stays as it is. -ENOMEM without a request for more memory means that an
+ * allocation has failed, probably because of `ulimit -v` if that is set. */
 void gb_memory_advice_explain(const struct gb_memory_advice *advice, int rc,
                               struct goblin_error *error)
 {

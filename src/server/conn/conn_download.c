@@ -23,8 +23,9 @@
  * Chunks can remain unsent all the same: a resident chunk has any length, a read is at least
  * UNIT_BYTES, and the capacity is an estimate. Unsent chunks *vacate* their memory, the scarcest
  * first:
- * - A read buffer is vacated at once. The bytes are copied if the network memory pool has space.
- * - The store's RAM is vacated when nothing has been written for limits.hold_ms.
+ * - A read buffer is vacated at once. The bytes are copied if the *pool*, the server's memory for
+ *   network buffers, has space.
+ * - The store's RAM is vacated when nothing has been written for a short time, limits.hold_ms.
  * - A copy in the pool is dropped when the peer has paused.
  *
  * Dropped bytes are read again later.
@@ -55,8 +56,8 @@ void gb_download_prepare(struct goblin_request *request, bool continues)
 }
 
 /* Returns the space that the socket has left after `pending` bytes, which are read but not yet
- * written. Asks the kernel only if the known space is too little to read ahead in the `left` bytes
- * that remain of the value. */
+ * written. `left` bytes of the value remain to be read. Asking the kernel costs system calls, so it
+ * is done only if the known space is too small for the next read-ahead. */
 static uint64_t find_space(struct gb_conn *conn, uint64_t pending, uint64_t left)
 {
     uint64_t space = gb_buffer_limit_capacity(&conn->socket);
@@ -66,7 +67,7 @@ static uint64_t find_space(struct gb_conn *conn, uint64_t pending, uint64_t left
     return space - gb_min(space, pending);
 }
 
-/* Lets the request read up to `offset`, but only for one turn if other reads are waiting. */
+/* Lets the request read up to `offset`, but at most TURN_BYTES in all if other reads wait. */
 static void read_until(const struct gb_conn *conn, struct goblin_request *request, uint64_t offset)
 {
     if (gb_loop_is_reader_crowded(conn->loop)) {
@@ -125,7 +126,9 @@ bool gb_download_await_space(struct gb_conn *conn, uint64_t left)
 
 /* ---- unsent chunks -------------------------------------------------------------------------- */
 
-/* Vacates unsent chunks if the connection has written nothing since the timer was armed. */
+/* Vacates unsent chunks if the connection has written nothing since the timer was armed. The peer
+ * has *paused* if the socket is full and no byte has reached the peer since the timer last fired.
+ * Only then are the copies vacated too. */
 static void on_timer(struct gb_deadline *timer)
 {
     struct gb_conn *conn = GB_CONTAINER_OF(timer, struct gb_conn, download.timer);
@@ -158,7 +161,8 @@ void gb_download_watch(struct gb_conn *conn, gb_download_vacate_fn vacate)
 
 void gb_download_blocked(struct gb_conn *conn, gb_download_vacate_fn vacate)
 {
-    /* A resident chunk may occupy one of the reader's requests. */
+    /* A resident chunk may occupy one of the reader's limited requests. So if other reads are
+     * waiting (their circular list is not empty), resident chunks are vacated at once too. */
     const struct gb_waiter *waiters = &conn->loop->reader_queue.head;
     if (vacate(conn, waiters->next != waiters ? GB_DOWNLOAD_RESIDENT : GB_DOWNLOAD_BUFFER)) {
         gb_download_watch(conn, vacate);

@@ -3,10 +3,14 @@
  * fast as the connection's socket takes it. All protocols use these functions. conn_download.c
  * explains the method. Included by conn.h.
  *
- * The caller submits a read request to the store, which delivers the value in *chunks*. If the
- * client is slow, the request ends early, and the caller submits another once the socket has space.
- * Chunks that stay unsent must *vacate* their memory: they are copied, or dropped and read again
- * later.
+ * The caller submits a read request to the store, which delivers the value in *chunks*. These
+ * functions let the request read only as many bytes as the socket has space for. If the client is
+ * slow, the request thus ends early, and the caller submits another once the socket has space. The
+ * order of the calls is gb_download_prepare, gb_download_submitted, gb_download_on_chunk for each
+ * chunk, and gb_download_await_space before the next request.
+ *
+ * An event loop has only a few read buffers, which a slow client must not keep. So chunks that stay
+ * unsent must *vacate* their memory: they are copied, or dropped and read again later.
  *
  * In all functions, `pending` is the number of bytes that have been read for the socket but not yet
  * written to it.
@@ -47,7 +51,8 @@ struct gb_download {
     uint64_t waited_bytes_out; /* bytes_out when the socket was last full */
 };
 
-/* Says where the connection's output comes from, until the next call. */
+/* Sets whether the connection's output comes from this server or is relayed from a proxy's origin
+ * server, until the next call. Less relayed output may wait in the socket. */
 void gb_download_set_source(struct gb_conn *conn, enum gb_buffer_limit_source source);
 
 /* Sets a request's flags and read-ahead before it is submitted. `continues` says that the response
@@ -60,9 +65,11 @@ void gb_download_submitted(struct gb_conn *conn, struct goblin_request *request,
 void gb_download_on_chunk(struct gb_conn *conn, struct goblin_request *request,
                           const struct goblin_chunk *chunk, uint64_t pending);
 
-/* Returns the space in the socket, or at least enough of it for `wanted` bytes. */
+/* Returns how many bytes the socket is known to accept. If that is less than `wanted`, it first
+ * tries to enlarge the space. */
 uint64_t gb_download_space(struct gb_conn *conn, uint64_t wanted);
-/* Returns whether the socket has space for a full read-ahead after `pending`. */
+/* Returns whether the download runs at full speed: no other reads wait, and the socket has space
+ * for at least 512 KiB after `pending`. */
 bool gb_download_keeps_up(struct gb_conn *conn, uint64_t pending);
 /* Call when all chunks have been written and `left` bytes remain to be read. Returns true if the
  * socket is too full for another read; the connection is then blocked. */

@@ -15,16 +15,17 @@
  * was alone in the outbox, or output that has changed since the connection joined.
  *
  * Invariants: The outbox holds a reference to each connection; the output stays with the
- * connection. A reply to a write must wait until the loop has *saved* the change, so that a kill is
- * safe (loop/loop_save.c). Whether a reply may leave is therefore decided again at the submit. The
- * outbox is empty when the loop sleeps or saves changes.
+ * connection. A reply that acknowledges a change must wait until the loop has *saved* the change,
+ * that is, recorded it in a file so that a kill of the process is safe (loop/loop_save.c). Whether
+ * a reply may leave is therefore decided again at the submit. The outbox is empty when the loop
+ * sleeps or saves changes.
  */
 #include "base/assert.h"
 #include "server/conn/conn_internal.h"
 
-/* Returns whether the connection's output is one block of copied bytes that may be written now. A
- * session (the protocol's code for the connection) that is producing a longer response needs the
- * result of each write to pace itself. */
+/* Returns whether the connection's output is one block of copied bytes that may be written now. The
+ * second test excludes a connection whose *session*, the protocol's code for it, is producing a
+ * longer response. That session needs the result of each write to pace itself. */
 static bool has_short_reply(const struct gb_conn *conn)
 {
     const struct gb_piece_out *piece = conn->main.first;

@@ -1,7 +1,9 @@
 /*
- * An event loop's *outbox*: a list of the connections that have a short reply ready. Instead of a
- * system call for each reply, the loop sends them all in one, before it sleeps. conn_outbox.c
- * describes the method.
+ * An event loop's *outbox*: a list of the connections that have a *short reply* ready, which is
+ * output that is one block of memory and needs no TLS. A system call for each reply would take much
+ * of a busy loop's time. So the loop sends them all in one call before it sleeps, through an
+ * io_uring ring (send_ring.h). For example, 20 clients whose requests arrive in one poll get their
+ * replies from a single call. conn_outbox.c describes the method.
  *
  * Threads: the thread of the loop.
  */
@@ -19,10 +21,10 @@ struct gb_outbox {
     unsigned count;
 };
 
-/* Puts the connection in the outbox if its output is a short reply. Otherwise returns false, and
- * the caller must flush the connection and update its state. An outbox that becomes full is sent at
- * once, which may close other connections, so do not call this from the code of a protocol's
- * session. */
+/* Puts the connection in the outbox and returns true if its output is a short reply. Otherwise
+ * returns false, and the caller must call gb_conn_flush and gb_conn_update_state itself. An outbox
+ * that becomes full is sent at once, which may close other connections, so do not call this from a
+ * protocol's request handlers. */
 bool gb_outbox_add(struct gb_conn *conn);
 
 /* Writes the replies, updates the state of their connections, and empties the outbox. */

@@ -34,6 +34,7 @@ struct gb_send_ring *gb_send_ring_open(void)
     if (ring == NULL) {
         return NULL;
     }
+    /* If stdin, stdout or stderr is closed, keep the ring from getting its descriptor number. */
     const bool acquired = gb_low_fds_acquire();
     /* Without this flag, a submit would stop at the first write that the kernel rejects. */
     const int rc =

@@ -3,10 +3,12 @@
  * (util/socket_budget.h). The socket's *owner*, a client connection or a proxy's connection to its
  * origin, embeds a struct gb_buffer_limit and calls these functions around its reads and writes.
  *
- * Each direction has a *buffer limit*: the most that the kernel may hold. It is the minimum that
- * comes with the connection's slot, plus the socket's *allocation* from the budget. A *check* sizes
- * the limit during a transfer, and a periodic *review* returns what is no longer needed.
- * buffer_limit_out.c and buffer_limit_in.c describe how.
+ * Each direction has a *buffer limit*: the most that the kernel may hold. Every connection has a
+ * *slot* in the budget, which includes a small minimum for both directions. The limit is that
+ * minimum plus the socket's *allocation* from the rest of the budget. During a transfer, a *check*
+ * measures the socket and sizes the limit. A periodic *review* returns what is no longer needed.
+ * For example, a fast download to a distant client grows its allocation to megabytes, and loses it
+ * again once the output has been delivered. buffer_limit_out.c and buffer_limit_in.c describe how.
  *
  * Units: bytes. Threads: the thread of the socket's loop.
  */
@@ -23,10 +25,14 @@
 /* A link of 10 Gbit/s. It bounds what a peer at a given distance can have in flight. */
 #define GB_BUFFER_LIMIT_LINK_BYTES_PER_US 1250u
 
+/* What limits the output: the pace at which the peer takes it, or a lack of memory in the
+ * budget. */
 enum gb_buffer_limit_cause { GB_BUFFER_LIMIT_BY_PEER, GB_BUFFER_LIMIT_BY_BUDGET };
-/* Where output comes from. An origin is read only as fast as the output is written. */
+/* Where output comes from: this server, or a proxy's origin, which is read only as fast as the
+ * output is written. */
 enum gb_buffer_limit_source { GB_BUFFER_LIMIT_FROM_SERVER, GB_BUFFER_LIMIT_FROM_ORIGIN };
 
+/* The state of the sending direction. Bytes are *delivered* once they have left the send queue. */
 struct gb_buffer_limit_out {
     const uint64_t *total_bytes; /* the owner's count of what it has written */
     struct gb_socket_allocation allocation;
@@ -40,10 +46,12 @@ struct gb_buffer_limit_out {
     uint32_t low_water_bytes;  /* TCP_NOTSENT_LOWAT, which is set only while the owner waits */
     uint8_t limited;           /* enum gb_buffer_limit_cause, at the last check */
     uint8_t source;            /* enum gb_buffer_limit_source; the owner may change it */
-    bool is_lost;              /* the allocation counts in the budget's lost_bytes */
+    bool is_lost;              /* the peer has stopped acknowledging */
     struct gb_deadline review; /* armed while there is an allocation */
 };
 
+/* The state of the receiving direction. Arrivals are measured in *rounds* of one round trip
+ * each. */
 struct gb_buffer_limit_in {
     const uint64_t *total_bytes; /* the owner's count of what it has read */
     struct gb_socket_allocation allocation;
@@ -51,14 +59,14 @@ struct gb_buffer_limit_in {
     uint32_t unchecked_bytes; /* have arrived since the last check */
     uint32_t min_bytes;       /* the part of the limit that needs no allocation */
     int64_t round_since_ms;
-    uint32_t round_bytes;    /* have arrived since then */
-    uint16_t round_ms;       /* the length of a round: a round trip */
-    uint8_t limited_ms;      /* the rounds since the last pause in which the buffer was too small */
-    uint8_t former_bits : 6; /* the buffer has shrunk from at most 2 to this power; 0: never */
-    bool is_relayed : 1;     /* the allocation counts in the budget's relayed_bytes */
-    bool can_offload : 1;    /* set by the owner of a struct gb_offloading_buffer_limit */
-    uint32_t peak_bytes;     /* the most that has arrived in one round since the last review */
-    uint32_t buffer_bytes;   /* the size that the buffer was set to; 0: the kernel chooses it */
+    uint32_t round_bytes;      /* have arrived since then */
+    uint16_t round_ms;         /* the length of a round: a round trip */
+    uint8_t limited_ms;        /* for how long the buffer has been too small since a pause */
+    uint8_t former_bits : 6;   /* the buffer has shrunk from at most 2 to this power; 0: never */
+    bool is_relayed : 1;       /* see gb_buffer_limit_set_relayed */
+    bool can_offload : 1;      /* set by the owner of a struct gb_offloading_buffer_limit */
+    uint32_t peak_bytes;       /* the most that has arrived in one round since the last review */
+    uint32_t buffer_bytes;     /* the size that the buffer was set to; 0: the kernel chooses it */
     struct gb_deadline review; /* armed while there is an allocation */
 };
 
@@ -88,14 +96,15 @@ uint32_t gb_buffer_limit_first_buffer(const struct gb_limits *limits, uint32_t m
 void gb_buffer_limit_begin_input(struct gb_buffer_limit *socket);
 /* Adapts the receive buffer. Call after bytes have been received. */
 void gb_buffer_limit_received(struct gb_buffer_limit *socket);
-/* Call instead for bytes that no client is ready for. The buffer then stays as it is. */
+/* Call instead for bytes that were only offloaded. They do not make the buffer grow. */
 void gb_buffer_limit_offloaded(struct gb_buffer_limit *socket);
 /* Sets whether the input is read only as fast as another peer takes it. */
 void gb_buffer_limit_set_relayed(struct gb_buffer_limit *socket, bool is_relayed);
 
 /* Returns how many of `len` bytes may be written now. If those are fewer, the socket is full. */
 size_t gb_buffer_limit_space(struct gb_buffer_limit *socket, size_t len);
-/* Makes a full socket unwritable until a good part of its output has left. May be repeated. */
+/* Keeps a full socket from polling as writable until a good part of its output has left. May be
+ * repeated. */
 void gb_buffer_limit_wait(struct gb_buffer_limit *socket);
 /* Returns how many bytes the socket is known to accept. Needs no system call. */
 uint64_t gb_buffer_limit_capacity(const struct gb_buffer_limit *socket);
@@ -106,8 +115,9 @@ uint64_t gb_buffer_limit_raise_capacity(struct gb_buffer_limit *socket, uint64_t
  * The kernel would otherwise keep it for minutes, outside the budget. */
 void gb_buffer_limit_discard(struct gb_buffer_limit *socket, uint64_t kept_bytes);
 
-/* Used by both directions. Calls gb_socket_budget_resize, and wakes the waiters for a connection
- * slot if that has returned the memory of one. */
+/* Changes one direction's allocation to `wanted`, as far as the budget allows, and keeps at least
+ * the `used_bytes` that the kernel holds. Allocations may borrow the memory of unused slots. If
+ * this call returns such memory, it wakes the connections that wait for a slot. */
 static inline void gb_buffer_limit_allocate(struct gb_buffer_limit *socket,
                                             enum gb_socket_direction direction,
                                             struct gb_socket_allocation wanted, uint64_t used_bytes)

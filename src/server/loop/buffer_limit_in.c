@@ -63,7 +63,8 @@ static uint64_t buffer_limit_of(const struct gb_buffer_limit *socket)
     return socket->in.min_bytes + gb_socket_allocation_bytes(socket->in.allocation);
 }
 
-/* Returns the buffer limit without the part that only unread bytes keep. */
+/* Returns the buffer limit without the part that only unread bytes keep. Here and below, a
+ * `buffer_bytes` of 0 means that the kernel tunes the buffer. */
 static uint64_t usable_bytes(const struct gb_buffer_limit *socket)
 {
     const struct gb_buffer_limit_in *in = &socket->in;
@@ -126,13 +127,15 @@ static void plan_review(struct gb_buffer_limit *socket)
     }
 }
 
+/* Returns the socket's moving bytes if it is a *relay*, an input that is read only as fast as
+ * another peer takes it, such as a proxy's input from its origin server. */
 static uint64_t relayed_part(const struct gb_buffer_limit *socket)
 {
     return socket->in.is_relayed ? socket->in.allocation.moving_bytes : 0;
 }
 
-/* Updates the budget's sum of the moving bytes of *relays*, the inputs that are read only as fast
- * as another peer takes them. This socket's part of the sum was `before`. */
+/* Updates the budget's sum of the moving bytes of all relays. This socket's part of the sum was
+ * `before`. */
 static void count_relayed(const struct gb_buffer_limit *socket, uint64_t before)
 {
     if (relayed_part(socket) != before) {
@@ -148,8 +151,9 @@ void gb_buffer_limit_set_relayed(struct gb_buffer_limit *socket, bool is_relayed
     count_relayed(socket, before);
 }
 
-/* Changes the allocation, and fits the buffer to it. The buffer keeps `kept_bytes` of its present
- * `size`, and the allocation also covers the unread bytes. */
+/* Asks the budget for the allocation `wanted`, and fits the buffer to the result. The buffer's
+ * present size is `size`, and it does not shrink below `kept_bytes`. The allocation also continues
+ * to cover the unread bytes. */
 static void resize(struct gb_buffer_limit *socket, struct gb_socket_allocation wanted,
                    uint64_t size, uint64_t kept_bytes)
 {
@@ -167,7 +171,8 @@ static void resize(struct gb_buffer_limit *socket, struct gb_socket_allocation w
     if (in->buffer_bytes != 0 ? bytes != size : bytes < size) {
         set_buffer(socket, (uint32_t)bytes);
     }
-    /* Remember the size from which the buffer has shrunk, until it has regained that size. */
+    /* Remember the size from which the buffer has shrunk, rounded up to a power of two, until it
+     * has regained that size. `former_bits` is the exponent, and 0 if there is no such size. */
     while (bytes < size && UINT64_C(1) << in->former_bits < size) {
         in->former_bits++;
     }
@@ -184,8 +189,9 @@ static uint64_t buffer_size(const struct gb_buffer_limit *socket)
                                         : gb_listen_buffer_bytes(socket->fd, SO_RCVBUF);
 }
 
-/* The check: enlarges the buffer for a round in which `round_bytes` have arrived so far. A large
- * buffer may also shrink here, to its share of the budget. */
+/* The check: enlarges the buffer for a round in which `round_bytes` have arrived so far. For
+ * example, 100 KiB ask for a buffer of 800 KiB, unless that exceeds `useful`, the most that this
+ * peer can use. A large buffer may also shrink here, to its share of the budget. */
 static void check(struct gb_buffer_limit *socket, uint64_t round_bytes)
 {
     struct gb_buffer_limit_in *in = &socket->in;

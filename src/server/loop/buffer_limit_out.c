@@ -51,12 +51,14 @@ static uint64_t buffer_limit_of(const struct gb_buffer_limit *socket)
     return socket->min_bytes + gb_socket_allocation_bytes(socket->out.allocation);
 }
 
+/* Returns by how much `bytes` exceeds `limit`, or 0. */
 static uint64_t beyond(uint64_t bytes, uint64_t limit)
 {
     return bytes - gb_min(bytes, limit);
 }
 
-/* Returns the length of the send queue, and records how much has been delivered. */
+/* Returns the length of the send queue. Sets `checked_bytes` to the count of bytes that have been
+ * *delivered*: all that the owner has written, less those in the queue. */
 static uint64_t measure_queue(struct gb_buffer_limit *socket)
 {
     int queued = 0;
@@ -67,6 +69,9 @@ static uint64_t measure_queue(struct gb_buffer_limit *socket)
     return (uint64_t)queued;
 }
 
+/* Asks the budget for `wanted`, but keeps enough for the `queued` bytes. `capacity_end`, the count
+ * of written bytes up to which the socket is known to accept output, is lowered to fit the
+ * result. */
 static void resize_allocation(struct gb_buffer_limit *socket, struct gb_socket_allocation wanted,
                               uint64_t queued)
 {
@@ -124,6 +129,8 @@ static void on_review(struct gb_deadline *deadline)
     }
 }
 
+/* Schedules the review for when the output should have arrived: after three round trips and the
+ * short delay `hold_ms`. */
 static void plan_review(struct gb_buffer_limit *socket, uint32_t round_trip_us)
 {
     struct gb_deadline *review = &socket->out.review;
@@ -218,7 +225,8 @@ size_t gb_buffer_limit_space(struct gb_buffer_limit *socket, size_t len)
     const struct send_queue_state queue = check(socket, len);
     const uint64_t space = buffer_limit_of(socket) - queue.bytes;
     const uint64_t packet = buffer_limit_of(socket) / GB_BUFFER_LIMIT_PACKETS;
-    /* Output that must wait for acknowledgements does not leave as a lone packet. */
+    /* If the budget limits the output, split it into several packets. The peer would delay the
+     * acknowledgement of a lone packet by 40 ms, and the next write has to wait for that. */
     if (len >= space && out->limited == GB_BUFFER_LIMIT_BY_BUDGET && packet < queue.packet_bytes) {
         return (size_t)gb_min(space, packet);
     }
@@ -273,6 +281,9 @@ static uint64_t space_in_buffer(struct gb_buffer_limit *socket)
                   gb_max(memory[SK_MEMINFO_WMEM_QUEUED], memory[SK_MEMINFO_WMEM_ALLOC]));
 }
 
+/* The *capacity* is the number of bytes that the socket is known to accept. It is raised only if
+ * the space holds `len` or is large in relation to the queue. Otherwise the owner should wait, and
+ * then write much at once. */
 uint64_t gb_buffer_limit_raise_capacity(struct gb_buffer_limit *socket, uint64_t len)
 {
     const struct send_queue_state queue = check(socket, len);

@@ -2,9 +2,11 @@
  * Keeps the last five minutes of the metrics that the status page charts (history.h).
  *
  * A *sample* is one row of numbers, taken every PERIOD_MS and stored in a ring. Each column of the
- * rows is a *series*: the uptime, the metrics in SERIES, the count of gets for each *tier* (the
- * place from which a get was served), and a histogram of the latency of gets. To keep the rows
- * short, the histogram has only one cumulative *bound* for each factor of two.
+ * rows is a *series*: the uptime, the metrics in SERIES, the count of gets for each *tier* (RAM,
+ * disk or miss), and a histogram of the latency of gets. That histogram is cumulative, as in
+ * Prometheus: each column counts the gets that took at most its *bound*. To keep the rows short,
+ * each bound is twice the previous one, whereas the server's own metrics have GB_METRICS_STEPS
+ * buckets for each doubling.
  */
 #include "server/loop/history.h"
 
@@ -22,7 +24,7 @@
 #include "server/loop/loop.h"
 
 #define PERIOD_MS 5000
-#define SAMPLES   61u
+#define SAMPLES   61u                       /* 60 periods lie between them */
 #define BOUNDS    (GB_METRICS_OCTAVES + 2u) /* one for each factor of two, and +Inf */
 
 #define MEMORY(X, part)  X("goblin_memory_" #part "_bytes", stats.memory_##part##_bytes)
@@ -92,6 +94,7 @@ void gb_history_destroy(struct gb_history *history)
     }
 }
 
+/* Writes the present values of SERIES to `out`, in their order. */
 static void read_series(const struct gb_context *context, const struct gb_metrics_snapshot *metrics,
                         uint64_t *out)
 {

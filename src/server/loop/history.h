@@ -20,8 +20,9 @@ void gb_history_destroy(struct gb_history *history);
 /* Takes a sample, unless the last one is recent. Call it about once a second. */
 void gb_history_update(struct gb_history *history, const struct gb_context *context);
 
-/* Prints a line for each series: its name as in /metrics, and then its values, the oldest first.
- * Latency buckets cover the gets of all tiers. */
+/* Prints a line for each metric: its name as in /metrics, and then its value in each sample, the
+ * oldest first. An example is "goblin_puts_total 120 135 170". The first line has the uptime of
+ * each sample. The latency histogram counts all gets together: from RAM, from disk, and misses. */
 void gb_history_print(struct gb_history *history, FILE *out);
 
 #endif

@@ -1,8 +1,17 @@
 /*
- * Lets work that lacks memory or a connection slot try again when some is freed. A notification
- * marks the queue of every event loop that has waiters as due, and wakes that loop, which then
- * calls each waiter's check. Worker threads have no loop, and wait on a condition variable instead.
- * retry.h gives the rules.
+ * Lets work that lacks a resource, such as memory or the right to open another connection, try
+ * again when some is freed.
+ *
+ * Each event loop has a queue of *waiters*. A waiter has a `check` callback, which tries again and
+ * leaves the queue when it has succeeded or given up. Any thread that frees a resource calls
+ * gb_retry_notify. That marks every queue that has waiters as *due*, and wakes its loop. The loop
+ * then calls all checks, oldest first, so one waiter that still fails holds up no other. A timer
+ * also makes the queue due every GB_RETRY_PERIOD_MS, because some memory becomes available without
+ * a notification.
+ *
+ * Worker threads have no loop, and wait on a condition variable in gb_retry_block instead. The
+ * counts `queued` (waiters of all loops) and `blocked` (such threads) make a notification cheap
+ * while nothing waits. retry.h gives the rules.
  */
 #include "server/loop/retry.h"
 
@@ -40,6 +49,7 @@ void gb_retry_leave(struct gb_loop *loop, struct gb_retry *retry)
         return;
     }
     GB_ASSERT(queue->count > 0);
+    /* A check may remove the waiter that gb_retry_run was going to check next. */
     if (queue->next == retry) {
         queue->next = TAILQ_NEXT(retry, link);
     }
@@ -95,6 +105,7 @@ bool gb_retry_block(struct gb_loop *loop, bool (*attempt)(void *arg), void *arg,
     const int64_t until_ms = gb_clock_read_ms(CLOCK_MONOTONIC) + timeout_ms;
     all->blocked++;
     for (;;) {
+        /* Read the count first, so that a notification during the attempt ends the wait. */
         const unsigned seen = all->notifications;
         const bool has_succeeded = attempt(arg);
         const int64_t next_ms = gb_clock_read_ms(CLOCK_MONOTONIC) + GB_RETRY_PERIOD_MS;

@@ -2,9 +2,11 @@
  * A queue in each event loop for work that waits for a resource. Each *waiter* has a `check`
  * callback, which tries again and leaves the queue when it has succeeded or given up.
  *
- * Work that only needs free bytes in the network memory pool waits in a struct gb_wait_queue. This
- * queue is for other conditions: space in one share of the pool, a margin of free memory, a
- * connection slot, or the memory that a cluster node allows for requests.
+ * Work that only needs free bytes in the *pool*, the server's memory for network buffers, waits in
+ * a struct gb_wait_queue, which serves strictly in order. This queue is for other conditions: space
+ * in the part of the pool that one kind of work may use, a margin of free memory, a connection
+ * *slot* (the right to have one more connection), or the memory that a cluster node allows for
+ * requests.
  *
  * Problem: The waiters' conditions differ, so the first waiter must not hold up the others, as it
  * does in a struct gb_wait_queue. And any thread may free what they need.
@@ -44,8 +46,8 @@ struct gb_retry_queue {
     _Atomic bool is_due;
 };
 
-/* Add a waiter to the queue, or remove it. Both may be repeated, and a check may call them for any
- * waiter. */
+/* Add a waiter to the queue, or remove it. Joining twice or leaving twice is harmless, and a check
+ * may call both functions for any waiter. */
 void gb_retry_join(struct gb_loop *loop, struct gb_retry *retry,
                    void (*check)(struct gb_retry *retry));
 void gb_retry_leave(struct gb_loop *loop, struct gb_retry *retry);

@@ -1,11 +1,15 @@
 /*
  * Tells any thread whether the changes that an event loop had made at some moment have been saved.
  *
- * A change that is only buffered in memory is *saved* once the store has recorded it so that a kill
- * of the process is safe (goblin_list_changes). Each loop saves between its iterations and numbers
- * these saves (loop_save.c). A *mark* holds the number of a loop's next save, and has *passed* once
- * that save or a later one has succeeded. Redis transactions use marks to find out whether they
- * have read a write that a kill could still undo (txn/local/txn_unsaved.c).
+ * A change that is only buffered in memory is *saved* once the store has recorded it in a file, so
+ * that a kill of the process is safe (goblin_list_changes). Each loop saves between its iterations
+ * and numbers these saves (loop_save.c). A *mark* holds the number of a loop's next save, and has
+ * *passed* once that save or a later one has succeeded. For example, a loop that has saved 41 times
+ * makes a change and takes the mark 42. Another thread that finds the loop's count at 42 or more
+ * knows that the change is saved.
+ *
+ * Redis transactions use marks to find out whether they have read a write that a kill could still
+ * undo (txn/local/txn_unsaved.c).
  */
 #ifndef GB_SERVER_SAVE_MARK_H
 #define GB_SERVER_SAVE_MARK_H
