@@ -1,13 +1,26 @@
 /*
  * Opens, changes and saves a Redis hash, set or sorted set for one command. A small collection is
  * *compact*: one list of name-value pairs, which is read and rewritten whole (compact.h). Above 16
- * KiB it becomes *large*: a stack of sorted *levels* of changes, of which a command reads and
- * writes little (large.h). The newest level is in the *root*, the object under the user's key, and
- * the older ones are separate objects, the *tables*.
+ * KiB it becomes *large*: a stack of *levels*, sorted lists of changes, of which a command reads
+ * and writes little (large.h). The newest level is in the *root*, the object under the user's key,
+ * and the older ones are separate objects, the *tables*. To *merge* levels is to combine them into
+ * one.
  *
  * The functions here choose between the two forms, convert a collection that has grown, and enforce
- * the limits on its size. For a large collection they also sort a command's arguments, so that each
- * level is searched in one pass. collection.h describes how commands use them.
+ * the limits on its size. A level is sorted by the hashes of the members' names. So for a large
+ * collection a command's arguments are sorted in the same way, and each level is searched in one
+ * pass. Arguments with equal names then come together: HSET key f 1 g 2 f 3 makes one change to f,
+ * which sets it to 3.
+ *
+ * Removing a member from a large collection normally adds an entry to the newest level. If a
+ * command may remove most of the collection, those entries would be larger than the rest, so it
+ * sets an *omission* instead: a filter with which all levels are merged without the removed
+ * members.
+ *
+ * A command runs in an *attempt*, one try of its transaction. A failed allocation or read ends the
+ * attempt, and the command is then repeated or fails. The functions that open, check or save return
+ * false in that case, and also after they have written an error reply. collection.h describes how
+ * commands use them.
  */
 #include "server/redis/collection/collection.h"
 
@@ -16,10 +29,13 @@
 #include "base/assert.h"
 
 #define COMPACT_MAX_BYTES (16 * GB_KIB)
-#define HEAD_BYTES        4096u /* holds the header of a root, and usually all of it */
-#define MEASURED_RANKS    1024u
-#define HASH_BYTES        4u /* that an entry of a level has beyond a pair */
+/* The first read of a long value. It holds the header of a root, and usually the whole root. */
+#define HEAD_BYTES        4096u
+#define MEASURED_RANKS    1024u /* see gb_collection_remove_ranks */
+#define HASH_BYTES        4u /* the name's hash, which an entry of a level has and a pair lacks */
 
+/* The type is stored in the object's marks, a few bits that the engine keeps for the
+ * application. */
 static enum gb_redis_type type_of(const struct gb_collection *collection)
 {
     return (enum gb_redis_type)collection->key.object.marks;
@@ -47,6 +63,8 @@ static unsigned char *read_start(struct gb_collection *collection, size_t len, u
     return gb_txn_read(call->txn, collection->key.handle, range, bytes) ? bytes : NULL;
 }
 
+/* Opens a large collection from the first `len` bytes of its root. If one of its tables is missing,
+ * as after an eviction, the collection counts as empty. */
 static bool open_large(struct gb_collection *out, unsigned char *bytes, size_t len)
 {
     out->large = gb_large_create(out->call, &out->key);
@@ -63,7 +81,9 @@ static bool open_large(struct gb_collection *out, unsigned char *bytes, size_t l
 }
 
 /* Opens the collection at argument `i`. Reads the object under the key whole if it has at most
- * `whole_max` bytes, or if that saves reads from the drive; otherwise only its start. */
+ * `whole_max` bytes, or if that saves reads from the drive; otherwise only its start. The first
+ * byte shows the form. A compact collection is always needed whole, so it may take a second
+ * read. */
 static bool open_key(struct gb_collection *out, struct gb_redis_call *call, size_t i,
                      enum gb_redis_type type, size_t whole_max)
 {
@@ -146,6 +166,7 @@ bool gb_collection_convert(struct gb_collection *collection, enum gb_large_use u
     return gb_txn_is_running(txn);
 }
 
+/* Orders two numbers of the form hash << 32 | position by hash, by name, and then by position. */
 static int compare_arguments(const void *left, const void *right, void *call)
 {
     const uint64_t a = *(const uint64_t *)left;
@@ -156,7 +177,8 @@ static int compare_arguments(const void *left, const void *right, void *call)
     return order != 0 ? order : gb_order_u64(a, b);
 }
 
-/* Lookups in the order of the hashes pass each level once, and meet equal names together. */
+/* Sorts the arguments that name members into the order of a level. Lookups in that order pass each
+ * level once, and meet equal names together. */
 static bool sort_arguments(struct gb_collection *collection)
 {
     struct gb_redis_call *call = collection->call;
@@ -174,8 +196,8 @@ static bool sort_arguments(struct gb_collection *collection)
     return true;
 }
 
-/* Returns the size that a large collection would have in the compact form. The limits refer to
- * that. */
+/* Returns the size that a large collection would have in the compact form, which starts with a
+ * version byte. The limits refer to that size. */
 static uint64_t compact_size_of(const struct gb_level_totals *totals)
 {
     return 1 + totals->bytes[GB_BY_NAME] - (uint64_t)totals->count * HASH_BYTES;
@@ -222,6 +244,7 @@ bool gb_collection_expect_arguments(struct gb_collection *collection, size_t fir
         }
         bytes += call->argv[i].len + 2;
     }
+    /* The arguments alone exceed the longest compact value, so convert before the changes. */
     if (adds && collection->large == NULL && bytes > GB_PAIRS_MAX_BYTES &&
         gb_collection_convert(collection, GB_LARGE_CHANGES)) {
         gb_large_flush(collection->large);
@@ -231,8 +254,7 @@ bool gb_collection_expect_arguments(struct gb_collection *collection, size_t fir
     if (large == NULL || first + step >= call->argc) {
         return true;
     }
-    /* The command may remove most members, so the remaining ones are rewritten (struct
-     * gb_omission). */
+    /* The command may remove most members, so only the remaining ones are written. */
     if (!adds && bytes >= compact_size_of(&large->totals) / 2) {
         GB_ASSERT(step == 1);
         large->omission = (struct gb_omission){is_argument, collection};
@@ -253,6 +275,7 @@ static void end_name(struct gb_collection *collection)
     collection->current = (struct gb_current_name){.name.data = NULL};
 }
 
+/* Makes `name` the current name and looks up its member, unless it is current already. */
 static void begin_name(struct gb_collection *collection, struct goblin_slice name)
 {
     struct gb_current_name *current = &collection->current;
@@ -263,6 +286,7 @@ static void begin_name(struct gb_collection *collection, struct goblin_slice nam
     }
 }
 
+/* Changes a member of a large collection. A change to the current name waits for end_name. */
 static void change_large(struct gb_collection *collection, const struct gb_member *old,
                          struct gb_member member)
 {
@@ -307,8 +331,9 @@ struct gb_member gb_collection_find(struct gb_collection *collection, struct gob
                                                     : (struct gb_member){.score = 0};
 }
 
-/* Returns the serial of a new member. Serials keep the order in which the fields of a hash were
- * inserted; 0 means none. */
+/* Returns the *serial* of a new member: a number that keeps the order in which the fields of a hash
+ * were inserted, or 0 if no order is kept. It follows from the argument's place in the command,
+ * because the arguments are visited in a different order. */
 static uint32_t take_serial(struct gb_collection *collection)
 {
     struct gb_large *large = collection->large;
@@ -320,14 +345,17 @@ static uint32_t take_serial(struct gb_collection *collection)
     return serial;
 }
 
-/* Returns about the bytes that a member takes. A full store still accepts a transaction whose total
- * does not grow. */
+/* Returns about the bytes that a member takes. The transaction adds up the weights of its changes,
+ * because a full store still accepts one that does not grow the data. */
 static int64_t weight_of(const struct gb_collection *collection, const struct gb_member *member)
 {
     const size_t value_len = type_of(collection) == GB_REDIS_HASH ? member->value.len : 0;
     return member->name.data != NULL ? (int64_t)(HASH_BYTES + 2 + member->name.len + value_len) : 0;
 }
 
+/* A very large transaction is committed in pieces. A set that gains members is then written early,
+ * and one that only loses members late. If the set lists other keys, a kill between the pieces thus
+ * leaves no key that the set misses. */
 void gb_collection_set(struct gb_collection *collection, const struct gb_member *old,
                        struct gb_member member)
 {
@@ -432,6 +460,8 @@ void gb_collection_remove_ranks(struct gb_collection *zset, size_t start, size_t
 
 /* ---- saving --------------------------------------------------------------------------------- */
 
+/* Replies with an error and returns false if the collection has grown beyond the limit. One that is
+ * above the limit already may still be changed if it does not grow. */
 static bool check_growth(struct gb_collection *collection, uint64_t old_size, uint64_t size)
 {
     struct gb_redis_call *call = collection->call;
@@ -446,7 +476,7 @@ static bool check_growth(struct gb_collection *collection, uint64_t old_size, ui
 bool gb_collection_check_size(struct gb_collection *collection)
 {
     const struct gb_large *large = collection->large;
-    /* A merge of all its tables must stay possible. */
+    /* A merge of all levels must stay possible, and its result must fit into one object. */
     const uint64_t size = gb_large_plan_level(large, 0).size;
     if (size > GB_KV_BYTES_MAX / 2 &&
         large->totals.bytes[GB_BY_NAME] > large->opened.bytes[GB_BY_NAME] &&
@@ -459,6 +489,8 @@ bool gb_collection_check_size(struct gb_collection *collection)
                         compact_size_of(&large->totals));
 }
 
+/* Saves a compact collection, and converts it if it is above COMPACT_MAX_BYTES. If a full store
+ * refuses the table for that, a collection of up to GB_PAIRS_MAX_BYTES stays compact. */
 static bool save_compact(struct gb_collection *collection)
 {
     struct gb_txn *txn = collection->call->txn;
@@ -519,7 +551,7 @@ bool gb_collection_copy(struct gb_redis_call *call, enum gb_redis_type type, str
     if (collection.large == NULL) {
         return gb_reply_error(call, "ERR no such key");
     }
-    (void)gb_txn_stat(call->txn, to); /* so that the commit deletes its parts */
+    (void)gb_txn_stat(call->txn, to); /* so that the commit deletes the old tables of `to` */
     collection.key.handle = to;
     collection.large->use = use;
     gb_large_save(collection.large);

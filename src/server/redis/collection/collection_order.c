@@ -1,9 +1,20 @@
 /*
- * Reads the members of a Redis hash, set or sorted set in some order: by rank, from a score or name
- * on, or by the hashes of their names, as HSCAN, SSCAN and ZSCAN do. Each function serves both
- * stored forms. A *compact* collection is one list in memory. A *large* one is a stack of sorted
- * *levels* that may be on the drive, and are read through a small buffer (large.h), so its members
- * must be copied to stay valid. collection.h describes the functions.
+ * Reads the members of a Redis hash, set or sorted set in some order: by *rank*, which is a
+ * member's position from 0; from a score or name on; or by the hashes of their names, as HSCAN,
+ * SSCAN and ZSCAN do.
+ *
+ * Each function serves both stored forms. A *compact* collection is one list in memory. A *large*
+ * one is a stack of *levels*, sorted lists of additions and removals, which are merged as they are
+ * read (large.h). A level may be on the drive, and is then read through a small buffer, so its
+ * members must be copied to stay valid.
+ *
+ * A scan returns the hash at which the next scan continues. It never stops between two members with
+ * the same hash, because the next scan could not start there. For example, with the hashes 3, 7, 7
+ * and 9, a scan for two members visits three.
+ *
+ * A failed read or allocation ends the command's *attempt*, which is then discarded, and is
+ * repeated or fails. Until the command returns, members appear absent, with a NULL name.
+ * collection.h describes the functions.
  */
 #include <stdlib.h>
 
@@ -17,8 +28,9 @@ struct gb_member gb_collection_at(struct gb_collection *collection, size_t rank)
         return (struct gb_member){.score = 0};
     }
     if (large != NULL) {
-        /* Ranks count from before the command's removals, but some of those have been merged into
-         * the levels by now. All removed members had lower ranks. */
+        /* `rank` counts from before the command's removals, but some of those have been merged into
+         * the levels by now. All removed members had lower ranks, so their number is subtracted:
+         * with 100 of them merged, rank 150 is rank 50 in the levels. */
         GB_ASSERT(large->merged_count <= large->opened.count);
         return gb_large_at(large, rank - (large->opened.count - large->merged_count));
     }
@@ -36,6 +48,7 @@ struct spare {
     size_t len;
 };
 
+/* Returns `len` bytes from the end of `spare`, so that many short names share one allocation. */
 static unsigned char *allocate(struct gb_txn *txn, struct gb_txn_heap *heap, struct spare *spare,
                                size_t len)
 {
@@ -59,10 +72,12 @@ struct gb_member *gb_collection_take(struct gb_collection *collection, size_t ra
          taken++) {
         struct gb_member *member = &members[taken];
         *member = gb_collection_at(collection, rank + taken);
+        /* A member of a compact collection, or of a level that is in memory, stays valid. */
         if (member->place.level == NULL || member->place.level->bytes != NULL) {
             continue;
         }
-        /* Other values are read again when they are needed. */
+        /* Values are copied while `value_space` lasts. The others get a NULL pointer, and are read
+         * again from member->place when they are needed. */
         const size_t value_len =
             member->value.data != NULL && member->value.len <= value_space ? member->value.len : 0;
         value_space -= value_len;
@@ -91,6 +106,9 @@ static bool is_before(struct gb_member member, const struct gb_collection_bound 
     return order < 0 || (order == 0 && bound->is_after);
 }
 
+/* A large set is searched by an entry's key, which is an integer with the same order as the score.
+ * The point after all members with a score is thus the start of the next key. A bound with only a
+ * name takes the score of the first member. A compact set is searched from its start. */
 size_t gb_collection_rank(struct gb_collection *zset, struct gb_collection_bound bound)
 {
     size_t rank = 0;
@@ -166,7 +184,9 @@ uint64_t gb_collection_scan(struct gb_collection *collection, struct gb_collecti
         return scan_compact(collection, scan);
     }
     if (gb_large_seek(large, GB_BY_NAME, &(struct gb_level_entry){.key = scan.from}) == 0) {
-        (void)gb_large_seek_near(large, GB_BY_NAME, 0); /* skips what a client has drained */
+        /* No member is below scan.from, so skip the entries of any removed members that precede the
+         * first member, without reading them all. */
+        (void)gb_large_seek_near(large, GB_BY_NAME, 0);
     }
     struct gb_merge walk = {.cursors = large->cursors[GB_BY_NAME], .last = large->tables};
     uint64_t last = 0;

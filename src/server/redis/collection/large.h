@@ -1,19 +1,27 @@
 /*
- * A large Redis hash, set or sorted set while one command works on it (ADR 63). Commands reach it
- * through collection.h.
+ * A *large* Redis hash, set or sorted set, one that has grown beyond 16 KiB, while one command
+ * works on it (ADR 63). Commands reach it through collection.h.
  *
  * Problem: A command on one member must neither read nor write a million of them.
  *
- * Method: As in an LSM tree, the collection is a stack of sorted *levels* (proto/redis/levels.h),
- * and the newest entry for a name wins. The top level, the *journal*, is in the *root*, the object
- * under the user's key. The other levels, the *tables*, are separate objects (txn/txn_parts.h). A
- * change rewrites only the root, which mostly has 4 KiB. Tables belong to *classes* of size, each
- * 16 times the previous one. A full journal is merged with the tables up to its own class into a
- * new table.
+ * Method: As in an LSM tree, the collection is a stack of *levels*, sorted lists of entries
+ * (proto/redis/levels.h), and the newest entry for a name wins. Level 0 is the oldest. The top
+ * level, the *journal*, is in the *root*, the object under the user's key. The other levels, the
+ * *tables*, are separate objects that never change. A small change rewrites only the root, which
+ * mostly has 4 KiB. Tables belong to *classes* of size: below 48 KiB, below 768 KiB, below 12 MiB,
+ * and larger. A full journal is merged with the tables up to its own class into a new table.
  *
- * Each entry has an *effect*: it adds a member (+1), replaces it (0) or removes it (-1). The number
- * of members below any point is thus a sum over the levels, which gives ranks without a walk. For
+ * A level has its entries in the *order* of their names' hashes, and for a sorted set also in the
+ * order of their scores. A command's changes collect in memory until they are *flushed*, that is,
+ * merged into the levels.
+ *
+ * Each entry has an *effect*: it adds a member (+1), replaces it (0) or removes it (-1). A member's
+ * *rank*, the number of members below it, is thus a sum over the levels, and needs no walk. For
  * example, a table {+a +b +c} under a journal {-a +d} has 2 - 1 members below c.
+ *
+ * A store that is full refuses new data, but removals must still succeed. Their tables may use the
+ * *reserve*, space that the store keeps back for writes that replace other data. Other errors end
+ * the *attempt*, the current try of the command's transaction, which is then repeated or fails.
  *
  * Invariants: There are at most four tables. Older ones have higher classes, unless a full store
  * has postponed a merge. The effects of the entries for one name add up to 1 if it is a member, and
@@ -27,7 +35,9 @@
 /* Hashes of up to this many fields keep their order of insertion, as in Redis. */
 #define GB_LARGE_ORDERED_FIELDS 512u
 
-#define GB_LARGE_PADDED_MAX_BYTES (48 * GB_KIB) /* a root this long can still be put on the loop */
+/* A root with tables is padded, so that its journal can grow without making the stored value
+ * longer. This limits the padding, so that an event loop can still write the root itself. */
+#define GB_LARGE_PADDED_MAX_BYTES (48 * GB_KIB)
 
 /* A member, or with a NULL name the absence of one. Valid until the collection is used again. */
 struct gb_member {
@@ -46,7 +56,8 @@ struct gb_changes {
     uint64_t bytes; /* when encoded */
 };
 
-/* Walks the levels from `first` up, and sorted changes above them, as if they were one level. */
+/* Walks the levels from `first` to `last`, and sorted changes above them, as if they were one
+ * level. */
 struct gb_merge {
     struct gb_level_cursor *cursors; /* of all levels */
     uint32_t first;
@@ -62,11 +73,11 @@ struct gb_merge {
 
 /* What the command does to the collection, which decides what it may do in a full store. */
 enum gb_large_use {
-    GB_LARGE_CHANGES,
-    GB_LARGE_CONVERTS, /* from the compact form, in which it can stay if need be */
+    GB_LARGE_CHANGES,  /* any ordinary command */
+    GB_LARGE_CONVERTS, /* converts it from the compact form, which it keeps if a table is refused */
     GB_LARGE_REPLACES, /* replaces a collection that has tables by new members */
-    GB_LARGE_COPIES,
-    GB_LARGE_RENAMES,
+    GB_LARGE_COPIES,   /* COPY */
+    GB_LARGE_RENAMES,  /* RENAME */
 };
 
 /*
@@ -85,18 +96,18 @@ struct gb_large {
     enum gb_large_use use;
     int refusal; /* with GB_LARGE_CONVERTS: the error with which the store has refused a table */
     uint32_t postponed; /* flushes into a full store's reserve that still need a merge of all */
-    struct gb_level_totals totals;
-    struct gb_level_totals opened;
-    uint64_t new_bytes; /* of the changes that set members */
+    struct gb_level_totals totals; /* the count and size of the members, with all changes */
+    struct gb_level_totals opened; /* the same, before the command */
+    uint64_t new_bytes;            /* of the changes that set members */
 
-    uint32_t tables; /* also the position of the journal */
+    uint32_t tables; /* their number, and so the position of the journal in `levels` */
     struct gb_level levels[GB_LEVELS_TABLES_MAX + 1];
     struct gb_level_cursor cursors[GB_ORDERS][GB_LEVELS_TABLES_MAX + 1];
     unsigned char *root;  /* has the journal's bytes, unless those are read as needed */
     uint32_t root_size;   /* 0 before the first flush */
     uint32_t padded_size; /* of a root with tables; it limits the journal */
     struct gb_changes changes[GB_ORDERS];
-    uint64_t copied_bytes;       /* that the changes own */
+    uint64_t copied_bytes;       /* of the names that the changes have copied */
     struct gb_omission omission; /* while it is set, a change only corrects the totals */
 
     struct gb_merge walk;  /* of gb_large_at */
@@ -113,9 +124,11 @@ void gb_large_destroy(struct gb_large *large);
  * if a table is missing, or GOBLIN_ECORRUPT. */
 int gb_large_load(struct gb_large *large, unsigned char *bytes, size_t len);
 
-/* These see only the levels, and not the changes. */
+/* Looks up a member by name. This function and the next three see only the levels, and not the
+ * changes that have not been flushed. */
 struct gb_member gb_large_find(struct gb_large *large, struct goblin_slice name);
-/* Ranks follow the scores of a sorted set, and otherwise the hashes. The next rank is cheap. */
+/* Returns the member at a rank. Ranks follow the scores of a sorted set, and otherwise the hashes.
+ * Reading consecutive ranks is cheap. */
 struct gb_member gb_large_at(struct gb_large *large, uint64_t rank);
 /* Moves the cursors of one order to the first name that is not below `target`, and returns the
  * number of members before it. */
@@ -124,6 +137,7 @@ uint64_t gb_large_seek(struct gb_large *large, enum gb_order order,
 /* Moves the cursors to the last mark (index entry) of any level that has at most `rank` members
  * below it, and returns their number. */
 uint64_t gb_large_seek_near(struct gb_large *large, enum gb_order order, uint64_t rank);
+/* Returns the member that the cursor's entry describes. */
 struct gb_member gb_large_member_of(const struct gb_large *large,
                                     const struct gb_level_cursor *cursor);
 
@@ -139,7 +153,7 @@ void gb_large_change(struct gb_large *large, const struct gb_member *old,
                      const struct gb_member *member);
 /* Merges the changes into the levels. */
 void gb_large_flush(struct gb_large *large);
-/* Flushes, and puts the root. */
+/* Flushes the changes, and adds the write of the root to the transaction. */
 void gb_large_save(struct gb_large *large);
 
 /* ---- large_write.c -------------------------------------------------------------------------- */
@@ -148,6 +162,7 @@ void gb_large_save(struct gb_large *large);
  * `first`. */
 struct gb_level_header gb_large_plan_level(const struct gb_large *large, uint32_t first);
 
+/* A level to be written: the merge of the changes and the levels from `first` up. */
 struct gb_new_level {
     struct gb_large *large;
     uint32_t first;
@@ -155,7 +170,8 @@ struct gb_new_level {
     unsigned char *bytes;          /* receives the level if there is no sink */
 };
 
-/* Writes a struct gb_new_level. Returns 0 or an error. */
+/* Writes the struct gb_new_level in `new_level` to `sink`, which may be NULL. Returns 0 or an
+ * error. */
 int gb_large_write_level(void *new_level, const struct gb_txn_sink *sink);
 
 #endif

@@ -2,17 +2,29 @@
  * Collects a command's changes to a large Redis hash, set or sorted set, and decides with which of
  * its levels they are merged. large_write.c performs the merge.
  *
- * The collection is a stack of sorted *levels* (large.h). The newest, the *journal*, is in the
- * *root* under the user's key. The older ones, the *tables*, are separate objects. Changes gather
- * in memory until the command ends or they are too many, and are then *flushed*:
+ * As in an LSM tree, the collection is a stack of *levels*, sorted lists of entries that add,
+ * replace or remove members (large.h). The newest level, the *journal*, is in the *root*, the
+ * object under the user's key. The older ones, the *tables*, are separate objects. Level 0 is the
+ * oldest, so a merge from `first` = 0 is a merge of all levels. Each table has a size *class*:
+ * below 48 KiB, below 768 KiB, below 12 MiB, or larger.
+ *
+ * Changes gather in memory until the command ends or they are too many, and are then *flushed*:
  * - If they fit the root together with the journal, only the root is rewritten.
- * - Otherwise the changes, the journal and all tables of no higher size *class* become one new
- *   table.
- * - If the tables are mostly garbage, all levels are merged.
+ * - Otherwise the changes, the journal and all tables of no higher class become one new table. For
+ *   example, over tables of 5 MiB and 20 KiB, a full journal of 4 KiB is merged only with the
+ *   second. The first is rewritten once the newer levels together reach its class.
+ * - If more than half of the tables' bytes are *garbage*, entries that no member needs, all levels
+ *   are merged.
  * - A collection of few members that are mostly set at once stays *flat*, entirely in its root.
  *
- * A store that is full refuses a new table. A change that adds no data must still succeed, so its
- * table may use the *reserve*, space that the store keeps back for writes that replace other data.
+ * A store that is full refuses a new table, with -ENOSPC if it lacks disk space and -ENOMEM if it
+ * lacks memory for another key. A change that adds no data must still succeed, or a user could not
+ * free space. So its table may use the *reserve*, space that the store keeps back for writes that
+ * replace other data, and is then written with GB_TXN_PART_REPLACES. The store also refuses a
+ * longer root, so a root with tables is *padded* to a fixed size, within which the journal grows.
+ *
+ * The transaction layer calls a table a *part* of its key, and keeps it in a numbered *slot*. A
+ * *node* is a server in a Raft cluster.
  */
 #include <stdlib.h>
 
@@ -26,6 +38,7 @@
 #define CLASS_BYTES      (48 * GB_KIB) /* the end of the first class */
 #define CLASS_FACTOR     16u
 #define FLAT_MAX_BYTES   (GB_MIB + 32 * GB_KIB) /* of a root that holds everything */
+/* Changes are flushed when they reach this number, or their names exceed this size. */
 #define CHANGES_MAX      4096u
 #define COPIED_MAX_BYTES (256 * GB_KIB)
 
@@ -35,10 +48,13 @@
 #define JOURNAL_MEMBERS        2u
 #define SYNCED_JOURNAL_MEMBERS 10u
 
-enum flush { FLUSH_SOME, FLUSH_LAST }; /* of a command's changes */
+/* Whether more changes of the command may follow a flush. */
+enum flush { FLUSH_SOME, FLUSH_LAST };
 
 /* ---- changes -------------------------------------------------------------------------------- */
 
+/* Appends an entry to the changes of one order. Copies its name, and its value if that has the size
+ * of a score, because a score is on the caller's stack. */
 static void add_change(struct gb_large *large, enum gb_order order, struct gb_level_entry entry)
 {
     struct gb_redis_call *call = large->call;
@@ -85,6 +101,9 @@ static struct gb_level_entry entry_of(const struct gb_large *large, enum gb_orde
     return entry;
 }
 
+/* Records the change from `old` to `member` in one order, by name or by score, and corrects the
+ * totals. A new score moves a member, so by score a replacement is a removal and an addition. A
+ * removal needs no entry while an omission is set, a filter by which the merge drops the member. */
 static void change_section(struct gb_large *large, enum gb_order order, const struct gb_member *old,
                            const struct gb_member *member)
 {
@@ -151,7 +170,9 @@ static void drop_changes(struct gb_large *large)
 
 /* ---- new levels ------------------------------------------------------------------------------ */
 
-/* Returns the flags of a root with the current tables; 0 if they are not the key's parts. */
+/* Returns the flags of a root with the current tables, which list the tables' slots. Returns 0 if
+ * there are no tables, or they are not parts of this key and so must all be rewritten. That happens
+ * in a copy or a rename, and after a restore has joined them with the root into one object. */
 static uint32_t flags_of(const struct gb_large *large)
 {
     uint32_t flags = 0;
@@ -171,8 +192,8 @@ static void merge_into_root(struct gb_large *large, uint32_t first)
     struct gb_txn *txn = large->call->txn;
     struct gb_new_level level = {large, first, gb_large_plan_level(large, first), NULL};
     const uint32_t used = gb_root_header_size(first) + level.header.size;
-    /* A removal lengthens the journal, and a full store refuses a longer value. A cache pads too,
-     * because it can be turned into a store. */
+    /* Pad the root, because even a removal lengthens the journal, and a full store refuses a longer
+     * value. A cache pads too, because it can be turned into a store. */
     const uint32_t size =
         first > 0 ? (uint32_t)gb_max(gb_align_up(used, ROOT_BYTES), large->padded_size) : used;
     unsigned char *root = gb_txn_alloc(txn, &large->call->heap, size);
@@ -294,7 +315,9 @@ static bool is_mostly_garbage(const struct gb_large *large)
     return stored / 2 > gb_large_plan_level(large, 0).size;
 }
 
-/* Returns the oldest level that the changes must be merged with. */
+/* Returns the oldest level that the changes must be merged with. It starts with the journal, and
+ * adds the next older table while the result does not fit the root, and that table has no higher
+ * class than the result or there would be too many tables. */
 static uint32_t choose_oldest_level(const struct gb_large *large)
 {
     uint32_t first = flags_of(large) != 0 ? large->tables : 0;
@@ -334,6 +357,8 @@ static bool choose_flat(struct gb_large *large)
     return large->totals.copied_bytes < FLAT_MAX_BYTES / 2;
 }
 
+/* Merges the changes and the levels from `first` up: into the root if they fit, and otherwise into
+ * a table. */
 static int merge(struct gb_large *large, uint32_t first, enum gb_txn_part_effect effect)
 {
     if (fits_root(large, first)) {
@@ -344,9 +369,10 @@ static int merge(struct gb_large *large, uint32_t first, enum gb_txn_part_effect
 }
 
 /* Merges with the help of the store's reserve. Only a merge of all tables frees space. But the
- * stored tables stay until the commit, and the reserve holds only one copy of them. So a command
- * *postpones* that merge, and meanwhile writes tables of only its changes: until its end, or until
- * the merged table would leave half of the reserve for the next one. */
+ * stored tables stay until the commit, and the reserve holds only one more copy of them, so a long
+ * command cannot merge them at every flush. It therefore *postpones* that merge, and meanwhile
+ * leaves the oldest table alone. It merges all at its end, or once the result is at most half as
+ * large as the oldest table, which leaves half of the reserve for the next merge. */
 static int merge_into_reserve(struct gb_large *large, int error, enum flush flush)
 {
     if (large->omission.selects != NULL) {
@@ -359,7 +385,7 @@ static int merge_into_reserve(struct gb_large *large, int error, enum flush flus
         large->postponed++;
         return merge(large, postponing, GB_TXN_PART_REPLACES);
     }
-    /* Replace a table, so that no key is added. */
+    /* If the store only lacks memory for another key, it is enough to replace the newest table. */
     const bool needs_only_a_key = error == -ENOMEM && first > 0 && !is_mostly_garbage(large);
     const uint32_t freeing = needs_only_a_key ? (uint32_t)gb_min(first, large->tables - 1) : 0;
     int rc = merge(large, freeing, GB_TXN_PART_REPLACES);
@@ -401,6 +427,7 @@ static int merge_in_full_store(struct gb_large *large, int error, enum flush flu
     return merge_into_reserve(large, error, flush);
 }
 
+/* Sorts the changes and merges them into the levels, by the rules at the top of the file. */
 static void flush_changes(struct gb_large *large, enum flush flush)
 {
     if (!gb_txn_check(large->call->txn) || large->refusal < 0) {
@@ -416,7 +443,7 @@ static void flush_changes(struct gb_large *large, enum flush flush)
     if (choose_flat(large)) {
         merge_into_root(large, 0);
     } else if (large->postponed > 0) {
-        rc = -ENOSPC;
+        rc = -ENOSPC; /* an earlier flush has found the store full */
     } else if (large->omission.selects != NULL || is_mostly_garbage(large)) {
         rc = merge(large, 0, GB_TXN_PART_ADDS);
     } else {

@@ -1,15 +1,22 @@
 /*
  * Opens a large Redis hash, set or sorted set, and finds its members by name or by rank.
  *
- * The collection is a stack of sorted *levels*, whose entries add, replace or remove a member
- * (large.h). The newest level is in the *root* under the user's key, and the others, the *tables*,
- * are separate objects. Each level is read through a cursor (level_cursor.h). A lookup by name
- * tries the levels from the newest down. A walk merges all cursors, and yields the newest entry of
- * each name.
+ * As in an LSM tree, the collection is a stack of *levels*, sorted lists of entries that add,
+ * replace or remove a member (large.h). The newest level is in the *root*, the object under the
+ * user's key. The others, the *tables*, are separate objects, which the transaction layer calls
+ * *parts* of the key. Each level is read through a cursor (level_cursor.h). A lookup by name tries
+ * the levels from the newest down. A *walk* merges all cursors, and yields the newest entry of each
+ * name.
  *
- * Each entry has an *effect* of +1, 0 or -1 on the number of members, and each *mark* of a level's
- * index has the sum of the effects before it. The rank of any point is therefore a sum over the
- * levels, and the member at a given rank is found by binary searches over the marks.
+ * A member's *rank* is the number of members before it. Each entry has an *effect* of +1, 0 or -1
+ * on the number of members, so a rank is the sum of the earlier effects in all levels. For example,
+ * with a table {+a +b +c} under a root {-a +d}, c has the rank 2 - 1 = 1. Each level is divided
+ * into *blocks* of entries, and has an index with a *mark* for every block but the first. A mark
+ * holds the sum of the effects before it. The member at a given rank is therefore found by binary
+ * searches over the marks, and a short walk from the last mark that is not beyond it.
+ *
+ * An absent member has a NULL name. A failed read makes the command's transaction repeat or fail,
+ * and meanwhile leaves the cursor at its end.
  */
 #include "base/assert.h"
 #include "server/redis/collection/large.h"
@@ -44,8 +51,8 @@ void gb_large_destroy(struct gb_large *large)
     gb_txn_free(large->call->txn, large);
 }
 
-/* Finds a table of a collection that has been restored in its *joined* form: as one object with the
- * root, and then the tables in the order of their slots (base/parts.h). */
+/* Finds a table of a collection that has been restored from a backup in its *joined* form: as one
+ * object with the root, and then the tables in the order of their slots (base/parts.h). */
 static int locate_joined(struct gb_level *table, const struct gb_root *root)
 {
     unsigned char id[GB_LEVELS_ID_BYTES];
@@ -60,6 +67,8 @@ static int locate_joined(struct gb_level *table, const struct gb_root *root)
     return is_own ? GOBLIN_OK : GOBLIN_MISS;
 }
 
+/* Finds a table that is an object of its own, in one of the key's numbered slots. Returns
+ * GOBLIN_MISS if it is gone, as after an eviction. */
 static int locate_part(struct gb_level *table)
 {
     table->part.slot = table->header.slot;
@@ -78,6 +87,7 @@ int gb_large_load(struct gb_large *large, unsigned char *bytes, size_t len)
     large->totals = large->opened = root.totals;
     large->merged_count = root.totals.count;
     large->tables = root.tables;
+    /* A root with separate tables is padded, and its next version keeps that size. */
     if (gb_parts_slots(object->marks, object->flags) != 0) {
         /* An earlier command of the transaction may have enlarged the root only for the moment. */
         const uint64_t size = gb_min(root.size, gb_txn_stored_size(large->key->handle));
@@ -107,7 +117,9 @@ int gb_large_load(struct gb_large *large, unsigned char *bytes, size_t len)
 
 /* ---- walks ---------------------------------------------------------------------------------- */
 
-/* Returns the newest entry of the lowest name, or NULL. Sets `source` and `equal`. */
+/* Returns the newest entry of the lowest name among the changes and the cursors, or NULL at the
+ * end. Sets *effects to the sum of the effects of that name, merge->source to the entry's cursor
+ * (NULL for a change), and in merge->equal a bit for each cursor at that name. */
 static const struct gb_level_entry *find_lowest(struct gb_merge *merge, int *effects)
 {
     const struct gb_level_entry *lowest = merge->change_count > 0 ? merge->changes : NULL;
@@ -149,7 +161,8 @@ bool gb_merge_next(struct gb_merge *merge)
             merge->changes++;
             merge->change_count--;
         }
-        /* A removal cancels an addition within these levels. */
+        /* A name that was both added and removed within these levels is skipped. A removal is kept
+         * if the addition is in an older level, outside the merge. */
         if (lowest->effect != GB_ENTRY_REMOVES || effects < 0) {
             merge->entry = *lowest;
             if (lowest->effect != GB_ENTRY_REMOVES) {
@@ -176,6 +189,7 @@ struct gb_member gb_large_member_of(const struct gb_large *large,
 
 /* ---- searches, from the newest level down ---------------------------------------------------- */
 
+/* Returns a cursor that the caller will move, so the walk of gb_large_at cannot continue. */
 static struct gb_level_cursor *use_cursor(struct gb_large *large, enum gb_order order,
                                           uint32_t level)
 {
@@ -263,6 +277,9 @@ static bool walk_to(struct gb_large *large, uint64_t rank)
     return large->walk_rank == rank;
 }
 
+/* Continues the last walk if `rank` is a little ahead of it, and otherwise searches. A continued
+ * walk also gives up after STEPS_MAX removed names in a row, because a search skips those
+ * faster. */
 struct gb_member gb_large_at(struct gb_large *large, uint64_t rank)
 {
     const enum gb_order order =

@@ -1,15 +1,24 @@
 /*
- * Writes a new level of a large Redis hash, set or sorted set. Such a collection is a stack of
- * sorted *levels* of changes (large.h). This file merges a command's changes with the levels from
- * `first` up, in a single pass; large_change.c chooses those levels. A level has a *section* of
- * entries for each order, and for each section an index of *marks* (proto/redis/levels.h).
+ * Writes a new level of a large Redis hash, set or sorted set. As in an LSM tree, such a collection
+ * is a stack of *levels*, sorted lists of entries that add, replace or remove members (large.h).
+ * Level 0 is the oldest. This file merges a command's changes with the levels from `first` up, in a
+ * single pass; large_change.c chooses those levels. The result has this layout:
  *
- * Problem: The engine needs a value's size before its first byte, and the level need not fit in
- * RAM.
+ *     id   entries by name   entries by score   index by name   index by score   zeros
  *
- * Method: The collection's totals give the exact size of a merge of all levels. Any other merge is
- * no larger than its inputs, and is padded to their size. The indexes are collected in memory, and
- * follow the entries.
+ * The entries of one order form a *section*; only a sorted set has entries by score. A section is
+ * divided into *blocks* of at least 1 KiB. Its index has a *mark* for each block but the first,
+ * with the block's first key, its offset, and the net number of members that the earlier entries
+ * add.
+ *
+ * Problem: The storage engine needs a value's size before its first byte, and the level need not
+ * fit in RAM.
+ *
+ * Method: The size is planned first. The collection keeps *totals*, the count and size of its
+ * members, which give the exact size of the entries in a merge of all levels. Any other merge is no
+ * larger than its inputs, and is padded to their size. For example, if a removal cancels an
+ * addition, neither is written, and zeros at the end take their space. The indexes are collected in
+ * memory, and follow the entries.
  *
  * Invariant: The planned size grows only with the bytes and the number of the entries, so removing
  * a member never enlarges the merge of all levels. A full store, which refuses longer values,
@@ -20,6 +29,7 @@
 
 #define BLOCK_MIN_BYTES 1024u
 
+/* Returns the distance between marks, such that there are at most GB_LEVELS_MARKS_MAX. */
 static uint32_t block_bytes(const struct gb_level_section *planned)
 {
     return (uint32_t)gb_max(BLOCK_MIN_BYTES, planned->bytes / GB_LEVELS_MARKS_MAX + 1);
@@ -45,14 +55,15 @@ struct gb_level_header gb_large_plan_level(const struct gb_large *large, uint32_
 }
 
 struct level_output {
-    const struct gb_txn_sink *sink; /* NULL: `bytes` */
+    const struct gb_txn_sink *sink; /* takes the output; NULL: it goes to `bytes` */
     unsigned char *bytes;
-    size_t left;
+    size_t left; /* of the planned size */
     int error;
     unsigned char *marks; /* of both sections */
     size_t marks_len;
 };
 
+/* Appends bytes to the struct level_output in `arg`. Does nothing after an error. */
 static inline void emit(void *arg, struct goblin_slice bytes)
 {
     struct level_output *output = arg;
@@ -70,6 +81,8 @@ static inline void emit(void *arg, struct goblin_slice bytes)
     output->left -= gb_min(bytes.len, output->left);
 }
 
+/* Writes the merge's current entry. Its stored bytes are reused unless the merge has changed its
+ * effect. A long value is not in memory (its pointer is NULL), and is copied from its old level. */
 static void emit_entry(struct level_output *output, enum gb_order order,
                        const struct gb_merge *merge)
 {
@@ -90,6 +103,8 @@ static void emit_entry(struct level_output *output, enum gb_order order,
     }
 }
 
+/* Returns whether the merge must drop the entry. A command that removes most members writes no
+ * entries for that, and sets the filter large->omission instead. */
 static bool is_omitted(const struct gb_large *large, enum gb_order order,
                        const struct gb_level_entry *entry)
 {
@@ -103,6 +118,8 @@ static bool is_omitted(const struct gb_large *large, enum gb_order order,
     return large->omission.selects(large->omission.arg, entry->name, score_key);
 }
 
+/* Writes the merged entries of one order, and collects their marks. Replaces the planned sizes of
+ * the section in level->header by the real ones. */
 static void write_section(struct level_output *output, struct gb_new_level *level,
                           enum gb_order order)
 {

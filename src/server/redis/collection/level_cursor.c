@@ -1,15 +1,23 @@
 /*
- * A cursor over one *level* of a large Redis collection: a sorted list of entries, which may be on
- * the drive and far larger than a command's memory.
+ * A cursor over one *level* of a large Redis collection. A level is a sorted list of entries that
+ * add, replace or remove members. It may be on the drive, and far larger than a command's memory. A
+ * cursor reads one *section* of it: the entries sorted by the hash of their names, or those sorted
+ * by score. That hash or score is the entry's *key*, and is in the *head* that precedes its name.
  *
- * A seek searches the level's index of *marks* for the right *block* of entries, and then steps
- * through that block. Entries are read into a buffer, the *window*, which grows while the cursor
- * moves forward. The bytes come from the first place that has them: the command's own memory, the
- * engine's RAM, the block cache (core/block_cache.h), or the drive. Only a worker thread may wait
- * for the drive, so a command that needs it on an event loop is repeated on a worker.
+ * A section is divided into *blocks* of entries, and its index has a *mark* with the first key of
+ * each block but the first. A seek searches the marks for the right block, and then steps through
+ * that block. Entries are read into a buffer, the *window*, which grows while the cursor moves
+ * forward. The bytes come from the first place that has them: the command's own memory, the storage
+ * engine's RAM, the *block cache* of recently read 16 KiB pieces (core/block_cache.h), or the
+ * drive.
+ *
+ * Only a worker thread may wait for the drive. A command that needs the drive on an event loop ends
+ * its *attempt*, the current try of its transaction, and is repeated on a worker. An error ends the
+ * attempt too. In both cases reads return false or NULL, and the cursor is at its end.
  *
  * A level in an object of its own is a *table*. To *warm* a table is to read it whole, which lets
- * the engine keep it in RAM. level_cursor.h describes the interface.
+ * the engine keep it in RAM; bytes that it keeps there are *resident*. level_cursor.h describes the
+ * interface.
  */
 #include "server/redis/collection/level_cursor.h"
 
@@ -19,12 +27,13 @@
 #include "base/rng.h"
 #include "server/redis/core/block_cache.h"
 
-#define WINDOW_MIN_BYTES  1280u        /* a block of short entries, and the head of the next */
-#define RAM_START_BYTES   (4 * GB_KIB) /* of a window; a lookup seldom needs all of a long block */
-#define DRIVE_MIN_BYTES   (16 * GB_KIB)
-#define SMALL_TABLE_BYTES GB_MIB
-#define POPULAR_ACCESSES  3u
-#define RESIDENT_SHARE    8u /* the engine keeps no object in RAM that needs more of its memory */
+#define WINDOW_MIN_BYTES  1280u         /* a block of short entries, and the head of the next */
+#define RAM_START_BYTES   (4 * GB_KIB)  /* of a window; a lookup seldom needs all of a long block */
+#define DRIVE_MIN_BYTES   (16 * GB_KIB) /* of a window that is read from the drive */
+#define SMALL_TABLE_BYTES GB_MIB        /* see read_from_drive */
+#define POPULAR_ACCESSES  3u            /* before a long table may be warmed */
+/* The engine keeps no object in RAM that needs more than 1/8 of its memory. */
+#define RESIDENT_SHARE    8u
 
 int gb_level_compare_names(struct goblin_slice a, struct goblin_slice b)
 {
@@ -37,15 +46,17 @@ static bool is_resident(const struct gb_level *level)
     return level->bytes != NULL || level->part.info.resident >= level->offset + level->header.size;
 }
 
-/* A node's cache of blocks is small, so the engine keeps whole tables there, as far as it can. */
+/* Returns whether a long table is worth warming. That is so only on a node of a Raft cluster, whose
+ * block cache is small, and only if the engine can keep the table. */
 static bool prefers_whole(const struct gb_level *level)
 {
     return level->call->redis->options.is_node &&
            level->part.info.size <= level->call->txn->loop->context->memory_bytes / RESIDENT_SHARE;
 }
 
-/* The engine keeps an object in RAM only if it is read whole. The chance of such a read is set so
- * that these reads cost the drive no more than the lookups do. */
+/* Warms a short table always, and a long, popular one by chance. The chance is set so that these
+ * reads cost the drive no more than the lookups do. For example, a table of 1,280 KiB costs as much
+ * as ten reads of GB_LEVEL_READ_BYTES, so one call in ten warms it. */
 static void consider_warming(struct gb_level *level)
 {
     const struct goblin_info *info = &level->part.info;
@@ -56,6 +67,7 @@ static void consider_warming(struct gb_level *level)
     }
 }
 
+/* Returns the identity of the level's object in the block cache. */
 static struct gb_block_source source_of(const struct gb_level *level)
 {
     const uint64_t seed = (uint64_t)level->part.slot << 32 | level->part.info.flags;
@@ -76,7 +88,8 @@ static bool is_in_ram(const struct gb_level *level, uint32_t offset, size_t len)
                                                      level->offset + offset, NULL, len);
 }
 
-/* Reads the whole blocks around a range, and offers them to the cache. */
+/* Reads a range from the drive. If memory allows, it reads the whole 16 KiB pieces around the
+ * range, and offers them to the block cache. */
 static bool read_from_drive(struct gb_level *level, struct gb_txn_range range, void *to)
 {
     struct gb_txn *txn = level->call->txn;
@@ -153,7 +166,8 @@ static const struct gb_level_section *section_of(const struct gb_level_cursor *c
     return &cursor->level->header.sections[cursor->order];
 }
 
-/* Reads a table whole once a command's scattered reads have cost more than that. */
+/* Counts a read from the drive that does not continue the previous one. Warms the table once such
+ * reads of this command have cost more than twice as much as reading it whole. */
 static void count_jump(struct gb_level *level)
 {
     level->jumps++;
@@ -163,6 +177,9 @@ static void count_jump(struct gb_level *level)
     }
 }
 
+/* Reads at least `len` bytes at `offset` of the section into the window, and returns them or NULL.
+ * A read that continues the previous one doubles the window, up to GB_LEVEL_READ_BYTES. A read from
+ * the drive covers about a whole block, so that a lookup seldom needs a second one. */
 static const unsigned char *fill_window(struct gb_level_cursor *cursor, uint32_t offset,
                                         uint32_t len)
 {
@@ -210,6 +227,7 @@ static inline const unsigned char *view(struct gb_level_cursor *cursor, uint32_t
     return fill_window(cursor, offset, len);
 }
 
+/* Moves the cursor to the entry at `offset` of the section. Leaves a long value unread. */
 static void read_entry(struct gb_level_cursor *cursor, uint32_t offset)
 {
     struct gb_level_entry *entry = &cursor->entry;
@@ -294,7 +312,7 @@ uint32_t gb_level_find_block(struct gb_level_cursor *cursor, const struct gb_lev
         const uint32_t middle = high - (high - low) / 2;
         const uint64_t key = mark_of(cursor, middle).key;
         if (key == target->key) {
-            gb_level_rewind(cursor, middle); /* only the entry has the name */
+            gb_level_rewind(cursor, middle); /* a mark has no name, so read its entry to compare */
         }
         if (key < target->key || (key == target->key && is_at_most(cursor, target))) {
             low = middle;
@@ -305,8 +323,8 @@ uint32_t gb_level_find_block(struct gb_level_cursor *cursor, const struct gb_lev
     return low;
 }
 
-/* Moves to the next entry, and then past those with a lower key that are at hand. A lookup passes
- * hundreds in a large level, and needs only their heads. */
+/* Moves to the next entry, and then past the entries below `key` that are already in memory. A
+ * lookup passes hundreds of entries in a large level, so only their heads are decoded. */
 static void skip_below(struct gb_level_cursor *cursor, uint64_t key)
 {
     const struct gb_level *level = cursor->level;
@@ -332,7 +350,8 @@ void gb_level_seek(struct gb_level_cursor *cursor, const struct gb_level_entry *
 {
     GB_DEV_ASSERT(target != &cursor->entry);
     const uint32_t block = gb_level_find_block(cursor, target);
-    /* Sorted lookups continue where the last one has ended. */
+    /* Sorted lookups continue where the last one has ended, if the cursor has reached the block and
+     * cannot have passed the target. */
     bool is_past_start =
         cursor->entry.name.data != NULL && cursor->end > mark_of(cursor, block).offset;
     if (!is_past_start || !(cursor->passed_key < target->key || is_at_most(cursor, target))) {

@@ -1,9 +1,19 @@
 /*
- * Writes the names of set members to the *spool*, the server's temporary space on the drive, and
- * reads them back for one range of hashes at a time. A union or difference of many sets thus need
- * not open every set for every range. Each *batch* of names is sorted by hash, and each name is
- * preceded by its hash and length. Scans move only upwards, so a batch remembers where the last
- * scan began. name_spool.h describes the interface.
+ * Writes the names of set members to the *spool*, the server's temporary file, and reads them back
+ * for one range of hashes at a time. A large SUNION or SDIFF computes its result range by range,
+ * and with this copy need not open each of thousands of sets again for every range.
+ *
+ * As in an external sort, names are added in *batches*, and each batch is sorted by hash. A name is
+ * stored as:
+ *
+ *     hash (4 bytes)   length (4 bytes)   name
+ *
+ * A *scan* visits the names of one range in every batch. No scan begins below an earlier one, so a
+ * batch remembers where the last scan began. It does not remember where that scan ended, because
+ * the caller repeats a range with a lower end if its result was too large.
+ *
+ * A failed allocation or read ends the *attempt*, the current try of the command's transaction,
+ * which is then repeated or fails. name_spool.h describes the interface.
  */
 #include "server/redis/collection/name_spool.h"
 
@@ -13,6 +23,7 @@
 
 #define WINDOW_BYTES 4096u
 
+/* The offsets of a batch in the spool buffer. */
 struct gb_name_batch {
     struct gb_name_batch *next;
     uint64_t start; /* of the first name that a later scan may need */
@@ -44,6 +55,7 @@ bool gb_name_spool_add(struct gb_name_spool *spool, const struct gb_compact *nam
     if (batch == NULL || sorted == NULL) {
         return false;
     }
+    /* With the hash above the position, sorting the numbers sorts the positions by hash. */
     for (size_t i = 0; i < names->count; i++) {
         sorted[i] = (uint64_t)gb_levels_hash(gb_compact_at(names, i).name) << 32 | i;
     }
@@ -65,6 +77,7 @@ bool gb_name_spool_add(struct gb_name_spool *spool, const struct gb_compact *nam
     return rc == 0;
 }
 
+/* A read buffer, which holds `len` bytes of the spool from `offset`. */
 struct name_spool_window {
     unsigned char *bytes;
     size_t capacity;
@@ -93,7 +106,7 @@ static const unsigned char *view(struct gb_name_spool *spool, struct name_spool_
     return gb_txn_copy(txn, &all, offset, window->bytes, wanted) ? window->bytes : NULL;
 }
 
-/* Returns whether the scan continues. */
+/* Visits the batch's names within the scan's range. Returns whether the scan continues. */
 static bool scan_batch(struct gb_name_spool *spool, struct gb_name_batch *batch,
                        struct name_spool_window *window, const struct gb_collection_scan *scan)
 {
@@ -138,6 +151,6 @@ void gb_name_spool_scan(struct gb_name_spool *spool, struct gb_collection_scan s
 
 void gb_name_spool_clear(struct gb_name_spool *spool)
 {
-    spool->batches = NULL; /* the command's heap has them */
+    spool->batches = NULL; /* they are freed with the command's heap */
     gb_spoolbuf_clear(&spool->buffer);
 }

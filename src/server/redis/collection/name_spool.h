@@ -1,15 +1,22 @@
 /*
- * Keeps the members' names of many small sets in the *spool*, the server's temporary space on the
- * drive, ordered by their hashes. SUNION, SDIFF and their STORE forms use it
+ * Keeps the members' names of many small Redis sets in the *spool*, the server's temporary file,
+ * ordered by their hashes. SUNION, SDIFF and their STORE forms use it
  * (commands/redis_set_algebra.c).
  *
- * Problem: A large union is computed for one range of hashes at a time. Opening each of thousands
- * of sets again for every range takes time in proportion to the square of their total size.
+ * Problem: A union that does not fit in memory is computed for one range of hashes at a time.
+ * Opening each of thousands of sets again for every range takes time in proportion to the square of
+ * their total size.
  *
- * Method: As in an external sort, the names are written in sorted *batches*, each as large as
- * memory allows. A scan then reads only its own range of each batch.
+ * Method: As in an external sort, the names are written once, in *batches* that are each sorted in
+ * memory. A *scan* visits the names of one range, and reads only that range of each batch. For
+ * example, with batches of the hashes {1 5 9} and {2 5 8}, a scan from 4 to 7 visits both 5s, and
+ * the next scan skips the 1 and the 2 without reading them.
  *
- * Invariant: No scan begins below an earlier one, so each batch needs only one position.
+ * Invariant: No scan begins below an earlier one, so each batch needs only one position. A scan may
+ * begin at the same hash again, as when its range was too large.
+ *
+ * A failed allocation or read ends the *attempt*, the current try of the command's transaction,
+ * which is then repeated or fails.
  */
 #ifndef GB_SERVER_NAME_SPOOL_H
 #define GB_SERVER_NAME_SPOOL_H
@@ -23,11 +30,14 @@ struct gb_name_spool {
     struct gb_name_batch *batches;
 };
 
-/* Adds a batch, on a worker. Returns false if the spool is full, or the attempt has ended. */
+/* Sorts `names`, a list in memory from which none has been removed, and writes it as a batch.
+ * Returns false if the spool is full, or the attempt has ended. Threads: a worker, since it
+ * blocks. */
 bool gb_name_spool_add(struct gb_name_spool *spool, const struct gb_compact *names);
-/* Visits the names of a range, some of them repeatedly. Ignores scan.count. */
+/* Calls scan.visit for the names with a hash from scan.from to before scan.to, until it returns
+ * false. A name that was added several times is visited as often. Ignores scan.count. */
 void gb_name_spool_scan(struct gb_name_spool *spool, struct gb_collection_scan scan);
-/* Leaves it empty. */
+/* Drops all batches, and frees their space in the spool. */
 void gb_name_spool_clear(struct gb_name_spool *spool);
 
 #endif
