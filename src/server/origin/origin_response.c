@@ -1,5 +1,6 @@
 /*
- * Handles the status and headers, together the *head*, of a response from the origin server.
+ * Handles the status and headers, together the *head*, of a response from the *origin*, the HTTP
+ * server from which the cache fetches what it lacks.
  *
  * A *fill* is one request that the cache sends to the origin. Several clients that want the same
  * key may wait for it; they are its *followers* (origin.h). libcurl passes the head to
@@ -9,7 +10,16 @@
  *   passed on. In each case it moves through the fill's *window*, a ring buffer.
  * - The response is *shared* with all followers, or goes only to the client whose request was sent.
  *
- * The fill then *publishes* the result: it changes the state that followers see, and wakes them.
+ * A response is not shared if it may be meant for one client only, as with `Cache-Control:
+ * private`. The result also serves as a *prediction*: after an unshared response, the next requests
+ * for the key do not wait for each other, because each would probably need a request of its own
+ * anyway.
+ *
+ * A response with a Vary header is stored as a *variant* of its key, for the values of the request
+ * headers that Vary names. Some responses make stored objects invalid, as a successful PUT does for
+ * its URL; deleting those is a *purge*.
+ *
+ * Finally the fill *publishes* the result: it changes the state that followers see, and wakes them.
  * origin_fill.c has the rest of a fill's life, and origin_internal.h describes the exported
  * functions.
  *
@@ -27,6 +37,7 @@
 void gb_origin_fill_publish(struct gb_origin_fill *fill)
 {
     (void)pthread_mutex_lock(&fill->lock);
+    /* While a purge or a write of the headers is pending, followers must keep waiting. */
     if (fill->updates == 0 && fill->audience.state == GB_ORIGIN_REQUESTING) {
         fill->audience.state = fill->outcome;
     }
@@ -49,7 +60,8 @@ void gb_origin_fill_predict_sharing(struct gb_origin_fill *fill, const struct gb
 }
 
 /* Returns whether other clients may get the response, and records that as a prediction for the next
- * requests of the key. */
+ * requests of the key. The response to a HEAD request or to a request for pages is never shared,
+ * nor is one whose variant could not be determined. */
 static bool evaluate_sharing(struct gb_origin_fill *fill)
 {
     bool shared = gb_origin_head_may_share(&fill->head, &fill->request.control) &&
@@ -71,8 +83,10 @@ static bool evaluate_sharing(struct gb_origin_fill *fill)
     return shared;
 }
 
-/* The purges start before the outcome is published, so no client sees the response while an object
- * that it invalidates can still be served. */
+/* Publishes a response whose head is complete. If it is not stored, the fill leaves the table in
+ * which new requests find it, and its body is only passed on. The purges start before the outcome
+ * is published, so no client sees the response while an object that it invalidates can still be
+ * served. */
 void gb_origin_fill_publish_head(struct gb_origin_fill *fill)
 {
     GB_DEV_ASSERT(fill->phase == GB_ORIGIN_PHASE_TRANSFER && fill->outcome == GB_ORIGIN_REQUESTING);
@@ -94,6 +108,7 @@ void gb_origin_fill_publish_head(struct gb_origin_fill *fill)
     if (fill->storing != GB_ORIGIN_STORING_CHOSEN && fill->head.cache.status != 304) {
         gb_origin_drop_old(fill);
     }
+    /* The response to a HEAD request contradicts what another fill of the key has fetched. */
     if (gb_origin_claim_is_contradicted(fill)) {
         fill->invalidation = GB_ORIGIN_INVALIDATION_DUE;
     }
@@ -230,6 +245,7 @@ static bool on_head(struct gb_origin_fill *fill, int status)
     if (head->varies && !gb_origin_fill_select_variant(fill, head)) {
         fill->storing = GB_ORIGIN_STORING_FORBIDDEN;
     }
+    /* A response that is cut into pages is published by the paging code. */
     enum gb_origin_paging_verdict verdict = gb_origin_paging_on_head(fill);
     if (verdict != GB_ORIGIN_PAGING_PLAIN) {
         return verdict == GB_ORIGIN_PAGING_FILL;

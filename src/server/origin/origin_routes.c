@@ -8,9 +8,15 @@
  * transfer ends. And a proxy does not know which part of a URL selects the slow code.
  *
  * Method: The last free transfers are a *reserve*. The more a request resembles the running
- * transfers, the more of the reserve it must leave. A request has several *names*, which are parts
- * of its URL from coarse to fine (origin_routes.h). Each name yields a margin, and the smallest
- * counts.
+ * transfers, the more of the reserve it must leave. A request has five *names*, which are parts of
+ * its URL. Each name yields a margin, and the smallest counts. From coarse to fine, the names of
+ * /api/v2/find?q=owl are these; all but the last omit words with digits, which are usually ids:
+ *
+ *     section /api/    directory /api//    form /api//find?q    target /api//find?q=owl
+ *     exact directory /api/v2/
+ *
+ * A hash table has a row for each kind of name, and counts the running transfers and the responses
+ * of a name in one *cell* of that row.
  *
  * Time is measured in starts of transfers: a transfer's age is the number of transfers that have
  * started after it. A name is *quick* if its transfers end, on average, far below the average age
@@ -33,6 +39,10 @@
  *     /static/owl      4    its section is new; 7 for a second request at once
  *     /static/bat      0    once two such requests have ended
  *
+ * The 4 is the starting value of a section that is not known to be quick: 2/11 of the reserve,
+ * rounded up. A directory starts at 4/11, and a form at 6/11. The 7 includes 3 for the running
+ * transfer.
+ *
  * Invariants: Only a quick name that overtakes and has no running transfer gets the last transfer
  * of a reserve. No rule depends on a clock.
  */
@@ -44,6 +54,7 @@
 #include "base/assert.h"
 #include "base/bits.h"
 
+/* Names are hashed with 32-bit FNV-1a. */
 #define FNV_BASIS 2166136261u
 #define FNV_PRIME 16777619u
 
@@ -54,7 +65,7 @@
  * overtake. It adds 1 for other names. */
 #define UNPROVEN_WEIGHT    3u
 #define QUICK_FACTOR       4.0f /* a quick name needs less than 1/4 of the average age */
-#define AVERAGED_RESPONSES 8u
+#define AVERAGED_RESPONSES 8u   /* a new duration has at least 1/8 of the weight in the average */
 #define RESPONSES_MAX      255u
 
 static uint32_t add_byte(uint32_t hash, char byte)
@@ -128,6 +139,7 @@ static unsigned cell_of(uint32_t name)
     return (name ^ name >> 16) % GB_ORIGIN_ROUTES_CELLS;
 }
 
+/* Returns the row for a position in route->names. All words share the last row. */
 static unsigned row_of(unsigned index)
 {
     return (unsigned)gb_min(index, GB_ORIGIN_NAMES);
@@ -138,6 +150,7 @@ static float age_of(const struct gb_origin_routes *routes, uint64_t number)
     return (float)(uint32_t)(routes->started - number);
 }
 
+/* Returns the average age of the running transfers, from the sum of their serial numbers. */
 static float average_age(const struct gb_origin_routes *routes)
 {
     return (float)(routes->started * routes->running - routes->number_sum) /

@@ -1,5 +1,5 @@
 /*
- * Keeps the slow URLs of an origin server from using up all of the proxy's *transfers*, the
+ * Keeps the slow URLs of an origin server from using up all of a caching proxy's *transfers*, the
  * requests that it can send to the origin at once.
  *
  * A *route* is a group of similar URLs, such as /api/find/WORD, which the origin probably handles
@@ -7,6 +7,13 @@
  * transfer. Before it starts another, it asks for the request's *margin*: the number of free
  * transfers that the request must leave to other routes. A request that resembles many slow,
  * running transfers gets a large margin. origin_routes.c describes the method.
+ *
+ * For example, suppose that 140 slow transfers for /api/find/WORD are running, and the caller holds
+ * back a *reserve* of 20. Another such request gets a margin of 11 or more, and so must leave that
+ * many transfers free. A first request for /static/owl gets 4. Once two requests under /static/
+ * have ended quickly, the next gets 0, and may take the last free transfer.
+ *
+ * No clock is used. The duration of a transfer is the number of others that start while it runs.
  *
  * Threads: the caller serializes all calls on one struct gb_origin_routes.
  */
@@ -24,11 +31,11 @@
  * are for /api/v2/find?in=books&q=owl. All names but the last omit words with digits, which usually
  * identify an object. */
 enum gb_origin_name {
-    GB_ORIGIN_NAME_SECTION,   /* /api/ */
-    GB_ORIGIN_NAME_DIRECTORY, /* /api// */
-    GB_ORIGIN_NAME_FORM,      /* /api//find?in=books&q */
-    GB_ORIGIN_NAME_TARGET,    /* /api//find?in=books&q=owl */
-    GB_ORIGIN_NAME_EXACT,     /* /api/v2/ */
+    GB_ORIGIN_NAME_SECTION,   /* the first directory: /api/ */
+    GB_ORIGIN_NAME_DIRECTORY, /* all directories: /api// */
+    GB_ORIGIN_NAME_FORM,      /* without the query's last value: /api//find?in=books&q */
+    GB_ORIGIN_NAME_TARGET,    /* everything: /api//find?in=books&q=owl */
+    GB_ORIGIN_NAME_EXACT,     /* all directories, with their digits: /api/v2/ */
     GB_ORIGIN_NAMES,
 };
 
@@ -65,8 +72,8 @@ struct gb_origin_route gb_origin_routes_name(const char *target);
 
 /* Counts a transfer that starts, and sets route->number. */
 void gb_origin_routes_begin(struct gb_origin_routes *routes, struct gb_origin_route *route);
-/* Records the end of the transfer. Returns whether it began after the average of the transfers that
- * are still running. */
+/* Records the end of the transfer. Returns whether it was quick: whether it began later than the
+ * transfers that are still running did on average. */
 bool gb_origin_routes_end(struct gb_origin_routes *routes, const struct gb_origin_route *route);
 
 /* Returns the margin for another transfer of the route. It ranges from 0 to `reserve`, the number

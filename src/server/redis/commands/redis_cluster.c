@@ -1,14 +1,20 @@
 /*
- * The CLUSTER command, through which Redis Cluster clients learn the server of each slot. Its
- * replies describe *shards*, each with a master, that master's replicas, and slots. Goblin's three
- * kinds of deployment appear as follows:
- * - Under a slot map (core/slot_manager.h), each cache is a shard without replicas.
+ * The CLUSTER command. Redis Cluster hashes every key to one of 16,384 *slots*, and clients use
+ * this command to learn which server has each slot. Its replies describe *shards*, each with a
+ * master, that master's replicas, and slots. Goblin's three kinds of deployment appear as follows:
+ * - Independent caches can share the slots by a *slot map*, a file that gives each slot to one of
+ *   them (core/slot_manager.h). Each cache is then a shard without replicas.
  * - A Raft cluster is one shard with all slots. Its leader is the master, and the other nodes are
  *   replicas.
  * - A single server is one shard with all slots.
  *
- * Every subcommand that describes servers first takes a snapshot of this layout, and then formats
- * it.
+ * Every subcommand that describes servers first takes a snapshot of this *layout*, and then formats
+ * it. For example, a Raft cluster of A, B and C that B leads has the servers {B, A, C} and one
+ * shard. The reply formats are those of Redis. Fields without a meaning in Goblin, such as the port
+ * of the cluster bus, are constants.
+ *
+ * An allocation can fail, and gb_txn_require can move a command from the event loop to a worker
+ * thread. The command then just returns, and its transaction repeats it or reports the error.
  */
 #include <inttypes.h>
 #include <stdarg.h>
@@ -26,10 +32,10 @@ struct shard_layout {
     struct gb_redis_server *servers; /* the masters, and then the replicas of the only shard */
     unsigned count;
     unsigned shards;
-    unsigned own; /* this server's position in `servers` plus one; 0: it is not listed */
-    uint64_t epoch;
-    bool is_down;
-    uint16_t *owners; /* as in struct gb_slot_map; NULL: the first shard has all slots */
+    unsigned own;     /* this server's position in `servers` plus one; 0: it is not listed */
+    uint64_t epoch;   /* the slot map's generation, or the Raft term */
+    bool is_down;     /* the Raft cluster has no leader that this node knows */
+    uint16_t *owners; /* for each slot, its shard plus one; NULL: the first shard has all slots */
 };
 
 static void *allocate(struct shard_layout *layout, size_t bytes)
@@ -92,6 +98,7 @@ static void name_substitute(const struct gb_redis_call *call, struct gb_redis_me
     }
 }
 
+/* Takes the snapshot of the layout. Returns false if the command must return without a reply. */
 static bool find_layout(struct shard_layout *layout, struct gb_redis_call *call)
 {
     *layout = (struct shard_layout){.call = call};
@@ -122,6 +129,7 @@ static bool find_layout(struct shard_layout *layout, struct gb_redis_call *call)
     return true;
 }
 
+/* Consecutive slots that belong to one shard. */
 struct shard_range {
     unsigned first;
     unsigned end; /* after the last */
@@ -130,7 +138,8 @@ struct shard_range {
 
 #define ANY_SHARD UINT_MAX
 
-/* Moves to the next range of a shard. Begin with a zeroed one. */
+/* Moves to the next range of `shard`, which may be ANY_SHARD, and returns false after the last.
+ * Begin with a zeroed range. */
 static bool next_range(const struct shard_layout *layout, unsigned shard, struct shard_range *range)
 {
     while (range->end < GB_SLOTS) {
@@ -165,6 +174,7 @@ static void reply_endpoint(struct gb_redis_call *call, const struct gb_redis_ser
     gb_reply_map(call, 0);
 }
 
+/* Each element of the reply has a range's first and last slot, its master, and the replicas. */
 static void run_slots(struct gb_redis_call *call)
 {
     struct shard_layout layout;
@@ -229,6 +239,8 @@ static void run_shards(struct gb_redis_call *call)
 
 /* ---- NODES and INFO ------------------------------------------------------------------------- */
 
+/* Upper bounds for a line of CLUSTER NODES without its slots, and for a range like "
+ * 10000-16383". */
 #define LINE_BYTES  (GB_SLOTS_ADDRESS_MAX + 2 * GB_REDIS_ID_BYTES + 80)
 #define RANGE_BYTES 12u
 
@@ -248,6 +260,8 @@ __attribute__((format(printf, 2, 3))) static void print(struct cluster_reply_tex
     text->len = gb_min(text->len + (size_t)len, text->size - 1);
 }
 
+/* Prints a line of CLUSTER NODES: id, address, flags, the id of its master, two times of pings, the
+ * epoch, the state of the link, and the slots. */
 static void print_node(struct cluster_reply_text *text, const struct shard_layout *layout,
                        unsigned i)
 {
@@ -326,6 +340,7 @@ static void run_disabled(struct gb_redis_call *call)
     gb_reply_error(call, "ERR This instance has cluster support disabled");
 }
 
+/* The columns are name, function, number of arguments (-n: at least n), flags, keys and variant. */
 const struct gb_redis_command gb_redis_cluster_commands[] = {
     {"cluster", NULL, -2, 0, GB_REDIS_NO_KEY, 0},
     {"cluster|info", run_info, 2, 0, GB_REDIS_NO_KEY, 0},
@@ -337,6 +352,7 @@ const struct gb_redis_command gb_redis_cluster_commands[] = {
     {0},
 };
 
+/* Takes the place of the table above if the server does not speak the Redis Cluster protocol. */
 const struct gb_redis_command gb_redis_no_cluster_commands[] = {
     {"cluster", run_disabled, -2, GB_REDIS_NO_SCRIPT, GB_REDIS_NO_KEY, 0},
     {0},

@@ -1,16 +1,23 @@
 /*
- * FLUSHDB and FLUSHALL. On a standalone server each is one *clear* of the engine, which visits no
- * key and is atomic across a crash (ADR 59). A Redis database is a *group* of keys in the engine,
- * which can be cleared by itself. The clear runs under the locks of all keys, so no transaction
- * reads before it and writes after it. A cluster has no clear, and deletes the keys in many
- * requests instead.
+ * The Redis commands FLUSHDB and FLUSHALL, which delete all keys of one database or of all.
+ *
+ * On a standalone server each is one *clear*, an operation of the storage engine that drops many
+ * keys at once. It visits no key, and is atomic across a crash (ADR 59). A Redis database is a
+ * *group* of keys in the engine, which can be cleared by itself. Clearing the whole store frees
+ * space sooner, so FLUSHDB on database 0 does that if the other databases are empty. The clear runs
+ * under the locks of all keys, so no transaction reads before it and writes after it.
+ *
+ * A Raft cluster has no clear, and deletes the keys in many requests instead. That cannot be part
+ * of another transaction, so a cluster refuses these commands within MULTI or a script.
+ *
+ * The options SYNC and ASYNC are accepted, and make no difference.
  */
 #include <goblin/groups.h>
 
 #include "server/backend/backend_local.h"
 #include "server/redis/commands/commands.h"
 
-enum { ONE_DATABASE, ALL_DATABASES };
+enum { ONE_DATABASE, ALL_DATABASES }; /* the `variant` of the command */
 
 /* Returns whether the whole store may be cleared, which frees its space without a later pass over
  * the keys. Other protocols write to database 0 without the locks, so that database never counts as
@@ -24,6 +31,8 @@ static bool covers_store(const struct gb_redis_call *call)
     return is_alone || call->command->variant == ALL_DATABASES;
 }
 
+/* Returns whether the command deletes a stored key. A key that no Redis client can name counts as
+ * part of database 0. */
 static bool is_flushed(void *arg, struct goblin_slice key)
 {
     const struct gb_redis_call *call = arg;
@@ -44,21 +53,25 @@ static void run_flush(struct gb_redis_call *call)
         gb_reply_ok(call);
         return;
     }
+    /* A cache may be fetching values for database 0 from its origin, an HTTP server. Those fetches
+     * must not store older values after the clear. The empty name selects all keys. */
     if (call->command->variant == ALL_DATABASES || call->client->database == 0) {
         gb_redis_stop_fetches(call, GOBLIN_LITERAL(""));
     }
+    /* Takes the locks of all keys, and commits the transaction's earlier writes. After false, the
+     * command is repeated or fails; a cluster always fails it here. */
     if (!gb_txn_write_through(call->txn)) {
         return;
     }
     struct gb_local *local = gb_local_of(call->txn->loop->backend);
     int rc = 0;
     if (covers_store(call)) {
-        rc = gb_local_clear(local, 0);
+        rc = gb_local_clear(local, 0); /* 0: without a delay */
     } else {
         rc = gb_local_clear_group(local, call->client->database);
     }
     if (rc < 0) {
-        gb_txn_fail(call->txn, rc);
+        gb_txn_fail(call->txn, rc); /* its error replaces the OK below */
     }
     gb_reply_ok(call);
 }

@@ -250,6 +250,8 @@ const char *gb_redis_mode_name(const struct gb_redis_call *call)
         "sentinel|" name, run, arity, GB_REDIS_NO_SCRIPT, GB_REDIS_NO_KEY, variant                 \
     }
 
+/* The arity counts all arguments, and -2 means at least two. "primary" is a newer word for
+ * "master", and "slave" an older one for "replica". */
 const struct gb_redis_command gb_redis_sentinel_commands[] = {
     {"sentinel", NULL, -2, 0, GB_REDIS_NO_KEY, 0},
     COMMAND("get-master-addr-by-name", run_master_address, 3, 0),

@@ -5,12 +5,20 @@
  * Problem: There may be thousands of sets, and neither they nor the result need fit in memory.
  *
  * Method: Compute the result for one *slice* at a time, with one set open. A slice is a range of
- * the hashes of the members' names, so a name is in the same slice in every set. The first slice
- * has all hashes, and a slice whose result grows too large is halved and computed again. Once there
- * are many slices, the small sets are copied to the *spool*, the server's temporary space on the
- * drive, so that no further slice has to open them (collection/name_spool.h).
+ * the 32-bit hashes of the members' names, so a name is in the same slice in every set. The first
+ * slice has all hashes, and a slice whose result exceeds 512 KiB is halved and computed again. For
+ * example, a union of 1.5 MiB is tried with all hashes and with half of them, and is then computed
+ * in four quarters. A slice's result is a list in memory (struct gb_compact), in which a removed
+ * name leaves a gap with a NULL name.
  *
- * Invariants: The slices cover each hash once, and all of them see the same sets.
+ * Once there are many slices, the small sets are copied to the *spool*, the server's temporary
+ * file, so that no further slice has to open them (collection/name_spool.h).
+ *
+ * Invariants: The slices cover each hash once, and all of them see the same sets. A cache can evict
+ * a set between two slices. The total number of members then differs, and the command is repeated.
+ *
+ * Functions that return false, other than the visitors and is_too_large, have either written an
+ * error reply or stopped the transaction, which then repeats the command or fails.
  */
 #include "base/assert.h"
 #include "server/redis/collection/name_spool.h"
@@ -23,10 +31,11 @@
 
 enum operation { UNION, INTERSECTION, DIFFERENCE };
 
+/* The state of one command. `from` and `to` bound the current slice; `to` is outside it. */
 struct slices {
     struct gb_redis_call *call;
-    size_t first;   /* argument */
-    size_t start;   /* the argument with which a slice begins */
+    size_t first;   /* the argument that names the first set */
+    size_t start;   /* the argument whose set a slice visits first */
     size_t counted; /* the sets before this step have been counted as reads */
     uint64_t from;
     uint64_t to;
@@ -38,12 +47,16 @@ struct slices {
     uint64_t spooled_members;
 };
 
+/* Returns whether the slice must be halved. That cannot help with a single name or a single
+ * hash. */
 static bool is_too_large(const struct slices *slices)
 {
     return slices->result.len > SLICE_MAX_BYTES && slices->result.positions > 1 &&
            slices->to - slices->from > 1;
 }
 
+/* This function and the next two are visitors: a scan calls them for each member in the slice,
+ * until they return false. This one adds a name that cannot be in the result yet. */
 static bool add_new(void *arg, const struct gb_member *member)
 {
     struct slices *slices = arg;
@@ -75,6 +88,8 @@ static void visit_slice(struct slices *slices, struct gb_collection *set,
         set, (struct gb_collection_scan){slices->from, slices->to, UINT64_MAX, visit, slices});
 }
 
+/* Combines the slice's result with one more set. A union scans the set, and so does a difference if
+ * the set is the smaller of the two. Otherwise each name of the result is looked up in the set. */
 static void combine_with_set(struct slices *slices, struct gb_collection *set)
 {
     const enum operation operation = (enum operation)slices->call->command->variant;
@@ -92,7 +107,8 @@ static void combine_with_set(struct slices *slices, struct gb_collection *set)
     }
 }
 
-/* Opens the set at `argument`, which a slice visits at `step`. Only its first visit is a read. */
+/* Opens the set at `argument`, which a slice visits at `step`. Only its first visit counts as a hit
+ * or a miss. gb_txn_trim bounds the time and memory of a transaction with many keys. */
 static bool open_set(struct slices *slices, struct gb_collection *set, size_t step, size_t argument)
 {
     struct gb_redis_call *call = slices->call;
@@ -142,6 +158,7 @@ static bool compute_slice(struct slices *slices)
     return gb_txn_is_running(call->txn);
 }
 
+/* Returns the size of a key's value, including the further objects of a large set. */
 static int64_t stored_bytes(struct gb_redis_call *call, struct gb_redis_key key)
 {
     return key.object.exists
@@ -149,7 +166,7 @@ static int64_t stored_bytes(struct gb_redis_call *call, struct gb_redis_key key)
                : 0;
 }
 
-/* An intersection begins with its smallest set. */
+/* Returns the state before the first slice. An intersection begins with its smallest set. */
 static struct slices begin_slices(struct gb_redis_call *call, size_t first)
 {
     struct slices slices = {.call = call,
@@ -228,7 +245,8 @@ static bool consider_spooling(struct slices *slices)
     return spool_small_sets(slices);
 }
 
-/* Computes the next slice. After false, the reply has been written. */
+/* Computes the next slice. It starts with the width of the last one, or twice that if the last
+ * result was small. */
 static bool advance(struct slices *slices)
 {
     uint64_t width = slices->to > 0 ? slices->to - slices->from : GB_COLLECTION_HASHES;
@@ -277,7 +295,7 @@ static void run_list(struct gb_redis_call *call)
     gb_reply_move(call, &aside);
 }
 
-/* Opens the key again, because gb_txn_trim may have freed it. */
+/* Looks up the destination key again, because gb_txn_trim may have freed its handle. */
 static void reopen(struct gb_collection *set)
 {
     set->key.handle = gb_redis_find(set->call, 1).handle;
@@ -286,6 +304,8 @@ static void reopen(struct gb_collection *set)
     }
 }
 
+/* SUNIONSTORE, SINTERSTORE and SDIFFSTORE. Each slice's members are added to a new set, which
+ * replaces the value of the key at argument 1. */
 static void run_store(struct gb_redis_call *call)
 {
     struct slices slices = begin_slices(call, 2);

@@ -1,8 +1,17 @@
 /*
- * SUBSCRIBE, PSUBSCRIBE and their opposites, for the events of Redis Sentinel only. Clients of a
- * cluster subscribe to +switch-master to learn of a new leader; session/redis_leader.c decides when
- * to send an event. Goblin has no general pub/sub, so a subscription to any other channel is
- * refused, because nothing would ever arrive there.
+ * The Redis commands SUBSCRIBE, PSUBSCRIBE, UNSUBSCRIBE and PUNSUBSCRIBE, for the events of Redis
+ * Sentinel only.
+ *
+ * In Redis, a *Sentinel* is a process that monitors servers and reports the master to clients. The
+ * nodes of a Goblin cluster imitate one, so their clients subscribe to the channel +switch-master
+ * to learn of a new leader. session/redis_leader.c decides when to send an event, and
+ * gb_redis_send_event below formats it. Goblin has no general pub/sub, so a subscription to any
+ * other channel is refused, because nothing would ever arrive there. For example, `SUBSCRIBE
+ * +sdown` and `PSUBSCRIBE *` succeed, but `SUBSCRIBE news` gets an error.
+ *
+ * Each connection (struct gb_redis_peer) has a short list of its channels and patterns, which is
+ * allocated at its first such command, and charged to the event loop's memory. Confirmations and
+ * events are arrays in version 2 of the protocol, and push messages (`>`) in version 3.
  */
 #include <stdlib.h>
 
@@ -10,9 +19,9 @@
 #include "server/conn/conn.h"
 #include "server/redis/commands/commands.h"
 
-#define SUBSCRIPTIONS_MAX 16u
-#define NAME_BYTES        40u
-#define MATCH_STEPS       10000
+#define SUBSCRIPTIONS_MAX 16u   /* for each connection */
+#define NAME_BYTES        40u   /* the longest channel or pattern */
+#define MATCH_STEPS       10000 /* bounds the work of matching one pattern */
 
 enum subscription_kind { CHANNEL, PATTERN };
 
@@ -69,6 +78,7 @@ static bool is_event(enum subscription_kind kind, struct goblin_slice name)
     return false;
 }
 
+/* Returns the position of a subscription, or all->count if there is none. */
 static unsigned find_subscription(const struct gb_redis_subscriptions *all,
                                   enum subscription_kind kind, struct goblin_slice name)
 {
@@ -120,6 +130,7 @@ static bool prepare_subscriptions(struct gb_redis_call *call)
     return gb_txn_is_running(call->txn) && peer->subscriptions != NULL;
 }
 
+/* Writes the reply for one name: the command, the name, and the number of subscriptions. */
 static void confirm(struct gb_redis_call *call, struct goblin_slice name)
 {
     gb_reply_raw(call,
@@ -157,6 +168,7 @@ static void run_subscribe(struct gb_redis_call *call)
             all.count++;
         }
     }
+    /* The count rises name by name, because each confirmation reports the count so far. */
     struct gb_redis_subscriptions *own = call->peer->subscriptions;
     memcpy(own->list, all.list, sizeof(all.list));
     for (size_t i = 1; i < call->argc; i++) {
@@ -177,6 +189,8 @@ static void unsubscribe(struct gb_redis_call *call, struct goblin_slice name)
     confirm(call, name);
 }
 
+/* Without arguments, the command ends all subscriptions of its kind. If there are none, it still
+ * confirms once, with a null name. */
 static void run_unsubscribe(struct gb_redis_call *call)
 {
     if (!prepare_subscriptions(call)) {
@@ -214,6 +228,7 @@ static void send_bulk(struct gb_conn *conn, const char *text, size_t len)
     gb_conn_append(conn, "\r\n", 2);
 }
 
+/* Sends `text` to the connection, once for each of its subscriptions that matches `channel`. */
 void gb_redis_send_event(const struct gb_redis_peer *peer, const struct gb_redis_client *client,
                          const char *channel, const char *text)
 {

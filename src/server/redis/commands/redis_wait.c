@@ -1,13 +1,21 @@
 /*
- * WAIT and WAITAOF tell a client how many servers have its earlier writes. A standalone server has
- * no replicas, and counts itself only with the durability `synced`.
+ * The Redis commands WAIT and WAITAOF, which report to a client how many servers have its earlier
+ * writes:
  *
- * A cluster acknowledges a write only after a majority has synced it, so most calls need not wait.
- * A call that asks for more servers waits until the leader knows that enough members have synced
- * the log as far as it was applied when the call arrived. It blocks no thread for that: it ends
- * with GB_TXN_NEEDS_PAUSE, and is run again a few milliseconds later. As in Redis, it waits for its
- * whole timeout even if there are too few replicas, and it never waits within a MULTI or a
- * script.
+ *     WAIT replicas timeout_ms             returns the number of replicas
+ *     WAITAOF local replicas timeout_ms    returns 0 or 1 for this server, and that number
+ *
+ * Both wait until the requested numbers are reached or the timeout ends; a timeout of 0 never ends.
+ * A standalone server has no replicas. It counts itself only with the durability `synced`, under
+ * which it syncs each write to disk before it replies.
+ *
+ * A Raft cluster acknowledges a write only after a majority has synced it, so most calls need not
+ * wait: with three voters, WAIT 1 normally returns at once. A call that asks for more servers waits
+ * until the leader knows that enough members have synced the log as far as it was applied when the
+ * call arrived. It blocks no thread for that. It ends its *attempt*, one try of the command, with
+ * GB_TXN_NEEDS_PAUSE, and is run again a few milliseconds later; the log index and the deadline
+ * stay in peer->wait. As in Redis, it waits for its whole timeout even if there are too few
+ * replicas, and it never waits within a MULTI or a script.
  */
 #include <poll.h>
 
@@ -58,7 +66,9 @@ static void reply_copies(struct gb_redis_call *call, struct copies copies)
     gb_reply_integer(call, copies.replicas);
 }
 
-/* With `synced`, this reply cannot leave before those of the earlier writes, which await a sync. */
+/* Counts the copies on a standalone server, or replies with an error and returns false. With
+ * `synced` the server may count itself at once, because replies are sent in order, and those of the
+ * earlier writes wait for their sync. */
 static bool count_standalone(struct gb_redis_call *call, struct copies wanted, struct copies *out)
 {
     if (gb_local_of(call->txn->loop->backend)->durability == GOBLIN_DURABILITY_SYNCED) {
@@ -71,13 +81,14 @@ static bool count_standalone(struct gb_redis_call *call, struct copies wanted, s
     return true;
 }
 
-/*
- * Counts the members that have synced the log up to a committed entry. A member that is out of
- * reach or withdrawn does not count, because it may have lost its disk since.
+/* Counts the members that have synced the log up to the committed entry `index`. A member that is
+ * unreachable or *withdrawn* (removed, created again or rolled back) does not count, because it may
+ * have lost its disk since.
  *
- * The match indexes may be a moment old. But a majority of the voters has synced the entry, so the
- * count is at least that majority without this node and without the voters that do not count.
- */
+ * The match indexes, which show how far each member has the log, may be a moment old. But a
+ * majority of the voters has synced the entry, so the count is at least that majority without this
+ * node and without the absent voters. With five voters, one of them absent, that is 3 - 1 - 1 =
+ * 1. */
 static struct copies count_copies(const struct gb_kv_status *status, uint64_t index)
 {
     struct copies copies = {0};
@@ -109,6 +120,8 @@ static struct copies count_copies(const struct gb_kv_status *status, uint64_t in
     return copies;
 }
 
+/* Counts the copies on a cluster's leader. On any other node it replies with an error and returns
+ * false. */
 static bool count_on_node(struct gb_redis_call *call, struct copies *out)
 {
     struct gb_backend *backend = call->txn->loop->backend;
@@ -182,6 +195,9 @@ static bool has_hung_up(const struct gb_conn *conn)
     return poll(&peer, 1, 0) > 0;
 }
 
+/* Runs between two attempts of a command. A transaction that is repeated for too long fails, so a
+ * waiting WAIT restarts that limit. If the server is stopping or the client has left, it moves the
+ * deadline into the past, so that the next attempt replies. */
 void gb_redis_wait_continue(struct gb_redis_peer *peer, struct gb_txn *txn)
 {
     if (peer->wait.until_ms == 0) {

@@ -3,11 +3,18 @@
  * collections keep their members. collection/level_cursor.c looks here before it reads from the
  * drive.
  *
- * A hash table finds a block by its object, version and number, and a queue evicts by the CLOCK
- * algorithm. The cache has no memory of its own. It borrows *chunks* of 512 KiB from the store, or
- * on a cluster node from the *network pool*, the memory for connections. A timer ages the blocks,
- * and returns the chunks that are unused or that the store needs back. block_cache.h gives the
- * reasons.
+ * A hash table finds a block by its object, version and number, so a block is never outdated.
+ * Blocks are evicted by the CLOCK algorithm: a *step* takes the first block of a queue, and frees
+ * it unless it has been read since its last step; then the block moves to the back.
+ *
+ * The cache has no memory of its own. It borrows *chunks* of 512 KiB, each with 31 blocks and their
+ * headers. They come from the store, or on a node of a Raft cluster from the *network pool*, the
+ * memory for connections. The store needs its memory for other uses too, so the cache leaves it a
+ * *margin* of up to 4 MiB.
+ *
+ * A timer *ticks* every 100 ms, and makes steps for 1/300 of the blocks. Blocks that are not read
+ * thus leave even if no new block needs their place. The timer also returns the chunks that are
+ * unused or that the store needs back. block_cache.h describes the interface.
  */
 #include "server/redis/core/block_cache.h"
 
@@ -28,14 +35,14 @@
 #define CHUNK_BYTES      (512 * GB_KIB)
 #define CHUNK_BLOCKS     (CHUNK_BYTES / BLOCK_BYTES - 1) /* the rest has their headers */
 #define TICK_MS          100
-#define IDLE_TICK_MS     1000
-#define TICKS_PER_PASS   300u
-#define MARGIN_MAX_BYTES (4 * GB_MIB) /* the largest step of the network pool's loan */
+#define IDLE_TICK_MS     1000         /* while the cache has no chunk */
+#define TICKS_PER_PASS   300u         /* through the whole queue */
+#define MARGIN_MAX_BYTES (4 * GB_MIB) /* the largest amount that the network pool borrows at once */
 
 struct cached_block {
     struct gb_block_source source;
     uint64_t number;
-    bool is_used;
+    bool is_used;          /* it holds data, and is in the queue `used`; otherwise in `free` */
     _Atomic bool was_read; /* relaxed; readers set it under the shared lock */
     unsigned char *bytes;
     LIST_ENTRY(cached_block) in_bucket;
@@ -45,7 +52,7 @@ struct cached_block {
 LIST_HEAD(bucket, cached_block);
 TAILQ_HEAD(queue, cached_block);
 
-/* Is at the start of its mapping. */
+/* The headers of a chunk's blocks. They take the first 16 KiB of its mapping. */
 struct chunk {
     struct chunk *older;
     struct cached_block blocks[CHUNK_BLOCKS];
@@ -53,7 +60,7 @@ struct chunk {
 
 _Static_assert(sizeof(struct chunk) <= BLOCK_BYTES / 2, "the headers take the place of one block");
 
-/* `lock` guards the members after it. It is a leaf. */
+/* `lock` guards the members after it. No other lock is taken while it is held. */
 struct gb_block_cache {
     struct gb_loop *loop;
     struct gb_deadline timer;
@@ -118,8 +125,9 @@ static bool is_node(const struct gb_block_cache *cache)
     return gb_backend_is_replicated(cache->loop->backend);
 }
 
-/* Returns whether the store could still lend this many *margins*, to its keys or to the network
- * pool. The cache grows only while two margins are left, and shrinks when not even one is. */
+/* Returns whether the store could still lend this many margins, to its keys or to the network pool.
+ * The cache grows only while two margins are left, and shrinks when not even one is, so that it
+ * does not alternate between the two. */
 static bool store_can_spare(const struct gb_block_cache *cache, unsigned margins)
 {
     const uint64_t margin =
@@ -219,7 +227,8 @@ static void on_tick(struct gb_deadline *timer)
         step_locked(cache);
     }
     const uint64_t chunks = cache->chunks;
-    /* A merge frees many blocks that its new table will soon need, so there is some slack. */
+    /* Keep space for twice the used blocks. When a table is replaced, its blocks are freed at once,
+     * but the new table will soon need as many. */
     const uint64_t needed = (2 * cache->used_count + CHUNK_BLOCKS - 1) / CHUNK_BLOCKS;
     (void)pthread_rwlock_unlock(&cache->lock);
     if (chunks > 0) {

@@ -1,12 +1,20 @@
 /*
- * Decides whether a Redis command may run on this server, and otherwise tells the client where to
- * send it. Under a slot map, a command belongs to the cache that owns its keys' slot. In a Raft
- * cluster, writes belong to the leader, and with the Redis Cluster protocol so do reads, unless the
- * client has sent READONLY.
+ * Decides whether a Redis command may run on this server, and otherwise redirects the client.
+ *
+ * Redis Cluster hashes each key to one of 16,384 *slots*. Independent caches can share the keys by
+ * a *slot map*, a file that gives each slot to one of them. A command then belongs to the cache
+ * that owns its keys' slot. In a Raft cluster, writes belong to the leader. With the Redis Cluster
+ * protocol so do reads, unless the client has sent READONLY. For example, a follower refuses a SET
+ * with an error like `MOVED 866 10.0.0.2:6379` under that protocol, and otherwise with READONLY.
  *
  * The first half of the file turns the Raft node's status into a struct gb_redis_members: the
  * addresses of the cluster's members, with the leader first. CLUSTER, SENTINEL, ROLE and INFO reply
- * from that too. A node is *cut off* if it does not lead and reaches no majority of the voters.
+ * from that too; each node also poses as a *Sentinel*, the service from which Redis clients get the
+ * master's address. A node is *cut off* if it does not lead and reaches no majority of the voters.
+ * A server with port 0 stands for "none".
+ *
+ * The second half routes commands by their *needs*: the slot of their keys, and whether they write.
+ * A *peer* is a client's connection, and peer->slot is GB_SLOTS if its command has no slot.
  * redis_route.h describes the interface.
  */
 #include "server/redis/core/redis_route.h"
@@ -50,6 +58,7 @@ struct gb_redis_server gb_redis_server_at(const char *address)
     return server;
 }
 
+/* If the server's address has no host, the local address of the client's connection serves. */
 struct gb_redis_server gb_redis_own_server(const struct gb_redis_call *call)
 {
     struct gb_redis_server server = gb_redis_server_at(call->redis->address);
@@ -76,6 +85,8 @@ const char *gb_redis_server_id(const struct gb_redis_server *server, char id[GB_
     return id;
 }
 
+/* Returns the Redis address of member `i`. Its host defaults to that of the member's Raft
+ * address. */
 static struct gb_redis_server server_of(const struct gb_kv_status *status, unsigned i)
 {
     struct gb_redis_server server = gb_redis_server_at(status->member_status[i].redis);
@@ -86,6 +97,7 @@ static struct gb_redis_server server_of(const struct gb_kv_status *status, unsig
     return server;
 }
 
+/* Appends member `i` to the list, unless it has no known Redis port. */
 static void add_member(struct gb_redis_members *out, const struct gb_kv_status *status, unsigned i)
 {
     const struct gb_redis_server server = server_of(status, i);
@@ -95,8 +107,10 @@ static void add_member(struct gb_redis_members *out, const struct gb_kv_status *
     }
 }
 
-/* Finds out whether a node that does not lead is cut off. `elsewhere` is chosen at random, because
- * the members that are out of reach may be dead. */
+/* Finds out whether a node that does not lead is cut off. If so, and it has no leader,
+ * out->elsewhere becomes one of the unreachable voters, to which clients are sent. That voter is
+ * chosen at random, because some of them may be dead, and a client that retries then gets
+ * another. */
 static void check_majority(struct gb_redis_members *out, const struct gb_kv_status *status)
 {
     struct gb_redis_server chosen = {.port = 0};
@@ -117,9 +131,9 @@ static void check_majority(struct gb_redis_members *out, const struct gb_kv_stat
     }
 }
 
-/* Returns the last leader. If that was this node, or others follow a leader that it does not hear,
- * any other voter may lead, so one is chosen at random. A client that is sent to a follower is
- * disconnected there, and asks again. */
+/* Guesses the leader while this node knows none, and normally returns the last one. If that was
+ * this node, or others follow a leader that it does not hear, any other voter may lead, so one is
+ * chosen at random. A client that is sent to a follower is disconnected there, and asks again. */
 static struct gb_redis_server presume_leader(const struct gb_kv_status *status)
 {
     struct gb_redis_server chosen = {.port = 0};
@@ -242,7 +256,8 @@ void gb_redis_find_members(const struct gb_redis_call *call, struct gb_redis_mem
 
 /* ---- commands ------------------------------------------------------------------------------- */
 
-/* Returns the server of a slot. Its port is 0 if that is this one, or unknown. */
+/* Returns the server to which the commands for a slot should go. Its port is 0 if that is this
+ * server, or unknown. */
 static struct gb_redis_server find_owner(const struct gb_redis *redis, const struct gb_loop *loop,
                                          unsigned slot)
 {
@@ -299,8 +314,10 @@ void gb_redis_route_add(struct gb_redis_needs *needs, const struct gb_redis_call
     }
 }
 
-/* Returns whether the map gives the slot to this server. If the server must still delete the slot's
- * stale keys, this also ends the attempt, so that the command is repeated after a pause. */
+/* Returns whether the map gives the slot to this server. A slot that it has just gained is not
+ * served before its stale keys are deleted. In that case this function also stops the transaction,
+ * so that the command is repeated after a pause. A transaction that has committed some of its
+ * writes (GB_TXN_IN_PIECES) cannot be repeated, and gets false. */
 static bool owns_slot(struct gb_redis_call *call, unsigned slot)
 {
     const struct gb_loop *loop = call->txn->loop;
@@ -343,6 +360,7 @@ bool gb_redis_route_admit(struct gb_redis_call *call, struct gb_redis_needs need
     return gb_reply_error(call, "%s", gb_redis_route_redirect(call->redis, call->peer, text));
 }
 
+/* Checks a command that a script calls. The script is already running, so it gets no redirect. */
 bool gb_redis_route_admit_inner(struct gb_redis_call *call)
 {
     struct gb_redis_needs needs = {0};

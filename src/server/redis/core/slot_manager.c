@@ -1,12 +1,21 @@
 /*
- * Applies a *slot map*, the file that divides the slots of Redis Cluster among independent caches,
- * at the start of the server and at each reload.
+ * Applies a *slot map*, at the start of the server and at each reload. Redis Cluster hashes each
+ * key to one of 16,384 *slots*, and the map is a file that divides them among independent caches.
+ * Its *generation* rises with each change.
  *
  * The server *owns* the slots that the map gives it, but *serves* only those whose stored keys are
  * known to be current. A slot that it gains may still have stale keys from an earlier time. So a
- * background job *cleans* the store: it records the served slots in the file SLOTS (slot_record.h),
- * deletes all keys outside them, and then records all owned slots, which are served from then on.
- * After a kill, the record tells which slots can be trusted. slot_manager.h has an example.
+ * background job *cleans* the store in three stages:
+ * - It writes the served slots to the *record*, the file SLOTS (slot_record.h).
+ * - It deletes all keys outside those slots, and makes the deletions durable.
+ * - It writes all owned slots to the record, and they are served from then on.
+ *
+ * For example, a server with slots A and B gets a map with B and C. It records B, deletes the keys
+ * of A and C, and then records and serves B and C. If it is killed in between, the record has only
+ * B, so the next start trusts only B and cleans again.
+ *
+ * Threads: the first event loop, and a worker thread for run_cleaning. slot_manager.h describes the
+ * interface.
  */
 #include "server/redis/core/slot_manager.h"
 
@@ -21,8 +30,8 @@
 #include "server/backend/backend_local.h"
 #include "server/redis/core/slot_record.h"
 
-#define STEP_KEYS 20000u
-#define RETRY_MS  5000 /* after an error of the drive */
+#define STEP_KEYS 20000u /* visited by one step of a cleaning */
+#define RETRY_MS  5000   /* after an error of the drive */
 
 /* One cleaning, from the served slots `before` to the owned slots `after`. Each of its steps is a
  * job of its own, so that other walks and scripts can run in between. */
@@ -30,8 +39,8 @@ struct cleaning {
     struct gb_job job;
     struct gb_slot_record before;
     struct gb_slot_record after;
-    uint64_t cursor;
-    int result; /* GB_PENDING: more steps follow */
+    uint64_t cursor; /* of goblin_iterate; 0 at the start */
+    int result;      /* GB_PENDING: more steps follow */
 };
 
 struct gb_slot_manager {
@@ -41,8 +50,9 @@ struct gb_slot_manager {
     struct gb_served_slots served;
     pthread_mutex_t lock; /* guards the next two members, which only the loop changes */
     struct gb_slot_map *map;
-    unsigned own;
-    _Atomic enum { CLEAN, CHECKING, CLEANING, STOPPED } state; /* CHECKING expects no stale key */
+    unsigned own; /* this server's position in the map plus one; 0: it is not listed */
+    /* CHECKING is a cleaning after a restart with an unchanged map, which expects no stale key. */
+    _Atomic enum { CLEAN, CHECKING, CLEANING, STOPPED } state;
     struct cleaning cleaning;
     struct gb_deadline retry;
 };
@@ -74,6 +84,7 @@ static struct gb_slot_record describe_map(const struct gb_slot_manager *manager)
     return record;
 }
 
+/* Returns the record that lists the slots which are served now. */
 static struct gb_slot_record describe_served(const struct gb_slot_manager *manager)
 {
     struct gb_slot_record record = describe_map(manager);
@@ -107,6 +118,8 @@ static int remove_foreign(void *arg, struct goblin_slice key, const struct gobli
     return rc < 0 ? rc : 0;
 }
 
+/* Deletes the next keys outside the served slots, or clears the whole store if no slot is served.
+ * Returns GB_PENDING if more steps are needed. */
 static int remove_keys(struct gb_slot_manager *manager)
 {
     struct cleaning *cleaning = &manager->cleaning;
@@ -121,7 +134,8 @@ static int remove_keys(struct gb_slot_manager *manager)
     if (rc >= 0) {
         rc = goblin_sync(store);
     }
-    /* The walk misses evicted keys, and a recovery from an older checkpoint could find them. */
+    /* The walk misses keys that have been evicted, and a recovery from an older checkpoint (a saved
+     * copy of the index) could bring them back. So a gained slot needs a new checkpoint. */
     const bool gains = count_slots(&cleaning->after) > count_slots(&cleaning->before);
     if (rc >= 0 && gains) {
         return goblin_checkpoint(store);
@@ -195,6 +209,7 @@ static void end_cleaning(struct gb_job *job)
 
 /* ---- maps ----------------------------------------------------------------------------------- */
 
+/* Refuses a map that is older than the last one, or that has changed without a new generation. */
 static int check_order(const struct gb_slot_manager *manager, const struct gb_slot_map *map,
                        const struct gb_slot_record *last, struct goblin_error *error)
 {
@@ -219,7 +234,8 @@ static unsigned find_own(const struct gb_slot_manager *manager, const struct gb_
     return own;
 }
 
-/* Serves the slots of the current map whose keys are current according to `last`. */
+/* Serves the owned slots whose keys are current according to `last`. After a skipped generation
+ * there are none, because the missed map may have given any slot to another server. */
 static void keep_slots(struct gb_slot_manager *manager, const struct gb_slot_record *last)
 {
     const struct gb_slot_record owned = describe_map(manager);
@@ -285,6 +301,8 @@ int gb_slot_manager_start(struct gb_slot_manager *manager, struct gb_loop *loop,
     manager->loop = loop;
     bool is_found = false;
     struct gb_slot_record last = gb_slot_record_read(loop->context, &is_found);
+    /* A store without a record has never run under a map, so the keys of its own slots count as
+     * current. */
     last = is_found ? last : describe_map(manager);
     keep_slots(manager, &last);
     const struct gb_slot_record served = describe_served(manager);

@@ -1,9 +1,17 @@
 /*
- * Reads and writes the file SLOTS, in which a cache records the Redis Cluster slots whose stored
- * keys are current (slot_record.h). Every directory of the store has a copy, and the valid copy
- * with the highest generation counts. The file consists of little-endian 64-bit words:
+ * Reads and writes the file SLOTS, from which a restarted cache learns which keys it can trust.
  *
- *     magic   the slot map's generation   the map's hash   a bit for each slot   checksum
+ * Redis Cluster hashes each key to one of 16,384 *slots*. A *slot map* divides them among
+ * independent caches, and has a *generation* that rises with each change. The keys of a slot become
+ * stale while another cache has it. So the file records the last map, and the slots whose stored
+ * keys are current. It consists of little-endian 64-bit words:
+ *
+ *     magic   the map's generation   the map's hash   a bit for each slot (256 words)   checksum
+ *
+ * Every directory of the store has a copy, so that the record survives the loss of a drive. A write
+ * succeeds if it replaces at least one copy, and a read takes the valid copy with the highest
+ * generation. If all copies are damaged, the read returns no current slot, which is safe: the cache
+ * then deletes all its keys. slot_record.h describes the interface.
  */
 #include "server/redis/core/slot_record.h"
 
@@ -60,7 +68,7 @@ int gb_slot_record_write(const struct gb_context *context, const struct gb_slot_
     int result = -ENOENT;
     for (size_t i = 0; i < context->dir_count; i++) {
         const int rc = gb_record_file_write(context->dirs[i], NAME, bytes, sizeof(bytes));
-        result = result < 0 ? rc : result;
+        result = result < 0 ? rc : result; /* one success is enough */
     }
     return result;
 }

@@ -3,20 +3,21 @@
  * commands. A *run* is one execution of a script.
  *
  * Problem: A new state costs ten times as much as a short script. But a script may change the
- * libraries, and no later script may see that.
+ * libraries, as with `math.sqrt = nil`, and no later script may see that.
  *
- * Method: Besides its own values, a script can change only _G, the library tables of
- * `shared_names`, the metatable of strings and some settings. Undoing a change is not enough,
- * because a table keeps the slots of removed names, which `next` reveals. So each run gets a new
- * _G, and a library is missing from the globals until the run first *reaches* for it, and gets a
- * copy. A function that changes a setting *spoils* the state, which is then closed. A global name
- * is looked up like this:
+ * Method: Besides its own values, a script can change only _G (Lua's table of globals), the library
+ * tables of `shared_names`, the metatable of strings and some settings. Undoing a change is not
+ * enough, because a table keeps the slots of removed names, which `next` reveals. So each run gets
+ * a new _G, and a library is missing from the globals until the run first *reaches* for it by
+ * reading its name. read_missing then adds a copy, which is dropped after the run. A function that
+ * changes a setting *spoils* the state, which is then closed. A global name is looked up like this:
  *
  *   _G, always empty  --__index-->  the real globals  --__index-->  read_missing
  *
  * Most scripts only call commands. If its text proves that a script never has _G or `redis` as a
  * value, it cannot change or list them. It then runs in the *shared environment*, one table of
- * globals for all such scripts, and copies neither.
+ * globals for all such scripts, and copies neither. For example, `return redis.call('GET',
+ * KEYS[1])` qualifies, but `local r = redis` does not.
  *
  * Invariants: One run at a time has a state. No table that a script has had is used again. A kept
  * state holds a reservation for all its memory in the network pool, the server's memory for
@@ -30,16 +31,17 @@
 #include "base/assert.h"
 #include "server/redis/script/script.h"
 
-#define KEPT_MAX_BYTES (256 * GB_KIB) /* also bounds a collection on the loop */
-#define STEP_BYTES     (16 * GB_KIB)
+#define KEPT_MAX_BYTES (256 * GB_KIB) /* also bounds a garbage collection on an event loop */
+#define STEP_BYTES     (16 * GB_KIB)  /* reservations are multiples of this */
 
+/* The list of the states that are kept between runs. */
 struct gb_script_states {
-    pthread_mutex_t lock; /* a leaf lock */
+    pthread_mutex_t lock; /* guards the list; no other lock is taken while it is held */
     struct gb_script_state *first;
-    _Atomic uint64_t *reserved_bytes; /* also by those that are running */
+    _Atomic uint64_t *reserved_bytes; /* by all states, also those that are running */
 };
 
-/* The first two name the same table. */
+/* The libraries that a run gets copies of. `redis` and `server` name the same table, library 0. */
 static const char *const shared_names[] = {"redis", "server", "math",      "table",
                                            "cjson", "bit",    "coroutine", "string"};
 #define NAMED_COUNT ((int)GB_ARRAY_LEN(shared_names))
@@ -71,6 +73,7 @@ static void record_table(lua_State *lua, int i)
     lua_pop(lua, 1);
 }
 
+/* Pushes a new table with the recorded contents of library `i`. */
 static void push_copy(lua_State *lua, int i)
 {
     lua_rawgeti(lua, LUA_REGISTRYINDEX, SLOT_CONTENTS + i);
@@ -110,6 +113,8 @@ static void set_library(lua_State *lua, int i)
     lua_pop(lua, 2);
 }
 
+/* Gives the run its copy of library `i`, unless it has one. The methods of strings, as in s:len(),
+ * come from their metatable, so the copy of `string` needs a new metatable too. */
 static void reach_library(lua_State *lua, int i)
 {
     struct gb_script_state *state = gb_script_of(lua)->state;
@@ -174,8 +179,9 @@ static bool is_field_call(const char *at, const char *end)
     return end - at >= 2 && at[0] == '(' && (at[1] == '\'' || at[1] == '"');
 }
 
-/* Lua has no escapes in names, so a script can get _G or `redis` only by spelling one of these
- * words. A match in a string, a comment or a longer name merely costs the copies. */
+/* Returns whether the script's text allows the shared environment. Lua has no escapes in names, so
+ * a script can get _G or `redis` only by spelling one of these words. A match in a string, a
+ * comment or a longer name is harmless: the script then just gets its own copies. */
 static bool can_share_environment(struct goblin_slice source)
 {
     static const char *const words[] = {"_G", "loadstring", "server"};
@@ -211,6 +217,8 @@ static bool share_environment(lua_State *lua)
     return shares;
 }
 
+/* Sets the environment of the function on top of the stack: the shared one, or else a new, empty _G
+ * that reads from the real globals. */
 void gb_script_state_renew_globals(lua_State *lua)
 {
     if (share_environment(lua)) {
@@ -232,6 +240,7 @@ void gb_script_state_renew_globals(lua_State *lua)
 
 /* ---- new states ----------------------------------------------------------------------------- */
 
+/* The __index function of the real globals. Its arguments are the table and the missing name. */
 static int read_missing(lua_State *lua)
 {
     if (!gb_script_state_reach(lua, 2)) {
@@ -273,6 +282,8 @@ static void create_shared_environment(lua_State *lua)
     lua_rawseti(lua, LUA_REGISTRYINDEX, SLOT_SHARED);
 }
 
+/* Sets up a new state: opens the libraries, records their contents, and removes them from the
+ * globals. */
 static int open_libraries(lua_State *lua)
 {
     (void)lua_gc(lua, LUA_GCSTOP, 0);
@@ -297,7 +308,8 @@ static int open_libraries(lua_State *lua)
     }
     protect_globals(lua);
     create_shared_environment(lua);
-    /* Garbage counts against the limit, so collect it early. */
+    /* Garbage counts against a script's memory limit, so collect it early, when the memory has
+     * grown by 30%, and in large steps. */
     (void)lua_gc(lua, LUA_GCSETPAUSE, 130);
     (void)lua_gc(lua, LUA_GCSETSTEPMUL, 1000);
     (void)lua_gc(lua, LUA_GCRESTART, 0);
