@@ -1,13 +1,16 @@
-"""Distance for servers and clients that use 127.0.0.1.
+"""Simulates distant network peers for tests whose servers and clients all run on 127.0.0.1.
 
 `Links()` moves this process to a network namespace of its own; create it before any thread. There,
-a connection to `far(ms, mbit)` reaches the same port of 127.0.0.1 over a link with that round trip.
-A relay holds each packet back and then returns it with its addresses swapped, so TCP on both sides
-is the kernel's, with the MTU and the buffer limits of a stock Debian.
+a connection to the address `far(ms, mbit)` reaches the same port of 127.0.0.1, over a link with
+that round trip and rate. The address itself encodes the link, as 127.NUMBER.MBIT.MS. Its packets go
+to a TUN device. A relay process holds each packet back, and then returns it with its addresses
+swapped. So TCP on both sides is the kernel's, with the MTU and the buffer limits of a stock Debian.
 
-Round trips are counted, not timed: a packet's depth is one more than that of the deepest packet that
-its sender has received on the connection. A pause of the relay adds none. A peer that pauses between
-two writes adds at most one.
+Round trips are counted, not timed, so that a busy machine does not change the result. A packet's
+depth is one more than that of the deepest packet that its sender has received on the connection.
+For example, the SYN has depth 1, its reply 2, a request 3 and the response 4, which is one round
+trip after the handshake. A pause of the relay adds no round trip. A peer that pauses between two
+writes adds at most one.
 """
 import collections
 import contextlib

@@ -1,13 +1,17 @@
 #!/usr/bin/python3 -B
-"""Runs the cases of a Python test: run.py [--list] FILE [CASE...]
+"""Runs the cases of one Python test file: run.py [--list] FILE [CASE...]
 
 A case is a test_ method of a unittest.TestCase, or a test_ function. Functions run in the file's
-order. If the file defines the context `fixture`, each function runs in a new one, and gets what that
-yields as its arguments. A case named manual_ instead runs only if a CASE has that word.
+order. If the file defines a context manager `fixture`, each function runs in a new one, and gets
+what it yields as arguments. A case whose name begins with manual_ runs only if a CASE contains
+"manual_".
 
 CASE, or else $TEST_CASE, is a regular expression that selects cases by name. The exit status is 1
-if a case failed, and 77 if all were skipped. The programs are those of build/dev, unless $GOBLIN
-or $GOBLIN_BUILD names others.
+if a case failed, and 77 if all were skipped. The programs under test are those of build/dev, unless
+$GOBLIN or $GOBLIN_BUILD names others.
+
+The cases run in a child process with its own process group and scratch directory. Afterwards the
+runner kills what is left of that group, and fails if a *.log file there has a sanitizer's report.
 """
 import argparse
 import contextlib

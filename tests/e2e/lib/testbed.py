@@ -1,6 +1,12 @@
-"""What run.py gives a test, and what a test needs of the machine.
+"""Gives an end-to-end test its paths, and lets it skip itself on a machine that lacks something.
 
-A skip ends the case that calls it, or the whole test if the file calls it while it is imported.
+The runner, run.py, passes the paths in environment variables: GOBLIN is the program under test,
+BUILD its build directory, and WORK a scratch directory. The need_* functions skip unless a tool or
+a resource is available. isolate() starts the test again in Linux namespaces of its own, for example
+to give it a private network.
+
+A skip ends the case that calls it, or the whole test file if it is called while the file is
+imported.
 """
 import importlib
 import os

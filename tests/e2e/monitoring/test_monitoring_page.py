@@ -1,4 +1,11 @@
-"""What the status page shows about misses and hot keys, in a browser."""
+"""Tests the server's status page, /status, in a headless Chromium.
+
+The page draws itself with JavaScript from the server's metrics, so each test sends requests to a
+server and then inspects the rendered document. The page must explain evictions, and show no figure
+that it does not know. It may show the hot keys, those that are read most, only on request (#hot),
+and must escape them. Its charts must include the time before the page was opened. A tier is the
+source of a get's value, such as RAM, or a miss.
+"""
 import os
 import re
 import subprocess

@@ -1,7 +1,19 @@
-"""Distant clients and origins of a server in a small container.
+"""Tests that a server in a small container serves distant clients, and reads distant origin
+servers, at full speed.
 
-TCP's slow start begins with ten packets and doubles them in each round trip, so that sets the bounds
-here. The checks count round trips and bytes, never seconds.
+A fast transfer over a long round trip needs large socket buffers in the kernel, and the container
+is charged for them. So the server divides a budget among its sockets. Each possible connection has
+a small fixed part, its slot, and unused slots can be lent. Idle, paused or vanished peers must not
+keep the memory that other transfers need.
+
+links.py simulates the distance: far(100) is an address with a round trip of 100 ms. Full speed
+means the speed of TCP's slow start, which begins with ten packets and doubles them in each round
+trip. For example, 1 MB needs 7 round trips (ideal_trips), and may take SLACK_TRIPS more. The checks
+count round trips and bytes, never seconds.
+
+A viewer is a client that downloads a large value and may pause. A relay is a response that the
+proxy passes on without caching it. The spool is the temporary file in which responses wait for slow
+clients.
 """
 import concurrent.futures
 import contextlib

@@ -1,10 +1,23 @@
-"""One default cache in a container serves small values, tags and distant downloads at once, and is killed
-after each period. It must lose nothing but by eviction (ledger.py), and its figures must not drift.
+"""Tests that a cache with default options stays correct and steady under a long mixed load with
+kills.
 
-With GOBLIN_ENDURANCE_S, four paced periods of that length together follow a warm-up that turns the cache
-over, in GOBLIN_ENDURANCE_MIB (256). Without it, the run is brief: the container is small, the periods are
-counted in writes, and drift is not checked. It ends by showing that each check can fail.
-GOBLIN_MORE_OPTIONS go to goblin serve.
+One server in a container serves three loads at once: small values over Redis and memcached, tags
+(Redis sets that list cached items, so that these can be deleted together), and downloads over a
+distant link. The run consists of a warm-up and several periods, and the server is killed after each
+period.
+
+The ledger (ledger.py) records the writes and checks every read. A key may be lost only by expiry,
+or by eviction once it is old. The server's figures must also not drift, that is, get worse over
+time. find_drift compares the memory, descriptors and hit ratio of the periods, and with
+GOBLIN_TIME_BOUNDS=1 also latency and throughput.
+
+GOBLIN_ENDURANCE_S selects the long run, and gives the total seconds of its four periods. Their load
+is paced at a fixed rate. The warm-up turns the cache over: it writes more than the cache can hold.
+GOBLIN_ENDURANCE_MIB (256) is the container's size.
+
+Without GOBLIN_ENDURANCE_S, the run is brief: the container is small, the periods are counted in
+writes, and drift is not checked. That run ends by tampering with the store, to show that each check
+can fail. GOBLIN_MORE_OPTIONS are passed to goblin serve.
 """
 import collections
 import concurrent.futures

@@ -1,4 +1,13 @@
-"""The shared library works from Python's ctypes, as the library guide describes."""
+"""Tests that the shared library libgoblin.so works from another language, here Python with ctypes.
+
+The class Bindings calls the library directly. A binding copies the layouts of the C structs, and
+may be older or newer than the library. So it calls the *_sized functions, which also take the size
+of the caller's struct. An option that the library does not know must be refused if it is set.
+
+The class Module tests examples/goblin.py, the Python module that users copy. Each test runs small
+programs in processes of their own, because it checks what happens to the writes when a program
+exits without a close, forks or is killed.
+"""
 import ctypes
 import errno
 import os

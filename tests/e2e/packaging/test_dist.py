@@ -1,7 +1,13 @@
-"""Uses the archive as the user nobody, in a root that has nothing else.
+"""Tests that the portable archive from scripts/build-dist runs on a system that has no libraries at
+all.
 
-The root later gets the resolver's files and a CA bundle where RHEL has them. The network has only
-loopback, with a name server on it. ARCHIVE names the archive; by default, this build is packed.
+The test unpacks the archive into an empty directory, and runs its programs there under chroot, as
+the unprivileged user `nobody`. It checks the archive's contents, the three protocols, a proxy with
+an HTTPS origin, and a cluster. For name lookups and TLS, the chroot later gets the resolver's
+files, and a CA bundle at the path that RHEL uses.
+
+The test needs root. Its private network has only loopback, on which the test runs a name server.
+The variable ARCHIVE names the archive; by default, this build is packed.
 """
 import contextlib
 import http.server

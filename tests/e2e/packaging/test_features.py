@@ -1,4 +1,10 @@
-"""CMake names the features that it leaves out, and the program refuses only those."""
+"""Tests builds that lack optional libraries: Lua, its modules cjson and bit, and libsystemd.
+
+check_cmake hides such libraries from pkg-config. CMake must then name each feature that it leaves
+out, or fail if GOBLIN_REQUIRE_FEATURES is on. check_program runs two variants of goblin that the
+build has made without these libraries. They must refuse the missing features with a clear message,
+and still serve other commands.
+"""
 import os
 import pathlib
 import socket

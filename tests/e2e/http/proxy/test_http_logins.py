@@ -1,4 +1,16 @@
-"""An origin at which a login holds for the connection, as with NTLM and Negotiate."""
+"""Tests Goblin as an HTTP cache in front of an origin server that authenticates connections, not
+requests.
+
+With NTLM and Negotiate, a client logs in by a handshake of two requests. The origin then treats
+every request on that connection as the user's. A proxy that reused the connection for another
+client, or cached its responses, would leak the user's pages. So Goblin must keep such a connection
+for the one client, and close it when the client leaves.
+
+The test's origin (Clients.answer) imitates the handshake with the tokens hello:USER and proof:USER,
+and then responds with the user's name. A member is a client that has logged in. expect_no_leak
+checks that an anonymous client still gets 401. The tests in Logins run in both modes of the cache,
+--origin and --proxy. The base class Rig starts the origin and Goblin.
+"""
 import concurrent.futures
 import http.client
 import threading

@@ -1,4 +1,16 @@
-"""What a slow client has not taken yet, or has sent so far, waits in the spool, and the origin does not wait."""
+"""Tests the spool, the temporary file with which Goblin's HTTP proxy shields its origin server from
+slow clients.
+
+The part of a response that a client has not read yet waits in the spool, so that the origin can
+finish at once. An upload is collected there, and goes to the origin only when it is complete. If
+the spool is off, at its bound or out of disk space, the transfer is paced instead: it moves only as
+fast as the client does. The bytes must arrive intact in every case.
+
+Each class starts an origin and a proxy with its own options (through Rig). Spooling.answer is the
+origin's handler, and pause() makes a client that stops reading after the headers. turn_over()
+fetches enough other objects to evict the cache's contents. A page is a part of a large object that
+the proxy caches by itself.
+"""
 import concurrent.futures
 import glob
 import http.client

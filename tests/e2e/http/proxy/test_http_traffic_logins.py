@@ -1,7 +1,13 @@
-"""Members and visitors use an origin at once whose logins hold for a connection, as with NTLM.
+"""Tests that the HTTP proxy never gives one user's page to another client, under concurrent random
+traffic.
 
-GOBLIN_SEED picks each client's requests, and GOBLIN_ROUNDS how many connections it makes. Every
-response names the user for whom the origin has made it, and that must be the client's own.
+The origin server, from test_http_logins.py, authenticates connections as NTLM does. After a
+handshake of two requests, "hello" and "proof", it treats every request on that connection as the
+user's, and responds with the user's name. Two thirds of the clients have a user, and they sometimes
+skip or abandon the handshake. A client must get its own name if it has logged in, and 401
+otherwise.
+
+GOBLIN_SEED picks each client's requests, and GOBLIN_ROUNDS how many connections it makes.
 """
 import os
 import random

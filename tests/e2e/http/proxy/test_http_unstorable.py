@@ -1,4 +1,15 @@
-"""Values that the store cannot take reach their clients, and leave the cache alone."""
+"""Tests HTTP responses and uploads that Goblin cannot store, because they are too large or the
+store is full.
+
+Goblin runs as a cache in front of an origin server, usually with a store of 64 MiB. A chunked
+response has no declared length, so it may prove too large only after a part of it has been stored.
+Every client must still get the whole body, and a client that pauses must not delay another. The
+failed attempt must also leave the cached objects and other uploads alone.
+
+fall_behind() starts clients that read nothing, and waits until Goblin receives no more from the
+origin. The spool is the temporary file in which bytes wait for slow clients. Each class starts an
+origin and a server with its own options (through Rig).
+"""
 import contextlib
 import pathlib
 import socket
