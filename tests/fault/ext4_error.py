@@ -1,6 +1,11 @@
-"""A server on $DISK acknowledges no change after a write to $TRIGGER has made that read-only.
+"""Tests that a server acknowledges no change after its file system has failed and become read-only.
 
-The server is told that the kernel is old, so it saves changes with system calls, which then fail.
+ext4_error.sh mounts an ext4 file system at $DISK, and runs one test for each protocol. A write to
+the file $TRIGGER makes that file system fail. Changes must then get errors, while reads still work.
+
+Before a server acknowledges a change, it saves it: it copies the change to the file BLOCKS, where
+it survives a kill. Usually that file is memory-mapped. Here setarch makes the kernel seem old, so
+the server saves with system calls instead, and those report the error.
 """
 import http.client
 import os

@@ -1,7 +1,16 @@
 #!/usr/bin/env bash
-# An ext4 file system meets an error and becomes read-only. A program that uses the library must
-# live on, however the file system is mounted: with some options, a write to a mapped file would
-# raise SIGBUS. A server must acknowledge no change that it can neither save nor write.
+# Tests what happens when the ext4 file system of a store meets an error and becomes read-only.
+#
+# A store may map the file in which it protects buffered changes from a kill (BLOCKS or PENDING).
+# With some mount options, a write to a mapped file would raise SIGBUS after the error. So the store
+# must map that file only where this is safe, and a program that uses the library must stay alive
+# under each of the options. ext4_error.py then checks that a server acknowledges no change after
+# the error.
+#
+# The file system is an image on a loop device, and ext4's trigger_fs_error makes it fail. The
+# helpers come from lib.sh: load_start starts faultload, a program that uses the library, and `tell`
+# and `ok` send it a command. `whole` requires that the last command's operations all succeeded, and
+# `pass` that a shell command does.
 here=$(cd "$(dirname "$0")" && pwd)
 # shellcheck source=tests/fault/lib.sh
 . "$here/lib.sh"

@@ -1,4 +1,14 @@
-"""What needs a temporary file also works where $TMPDIR, which holds the stores, has no O_TMPFILE."""
+"""Tests a server whose store is on a file system without O_TMPFILE, the flag that creates a file
+without a name.
+
+fuse.sh mounts such a file system with FUSE, and points $TMPDIR at it, so `site`, a test's temporary
+directory, is there. The server needs temporary files for its spool, in which long commands wait,
+and the backup command needs them too. Here these files must be created with a name and then
+removed. FUSE keeps a removed file under a hidden name for as long as it is open.
+
+The tests check that these features work, that the spool returns its space, and that neither a kill
+nor a crash of the host leaves a hidden file permanently.
+"""
 import os
 import pathlib
 import subprocess

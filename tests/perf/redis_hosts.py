@@ -1,9 +1,18 @@
 #!/usr/bin/env python3
-"""Measures Redis on a cluster and under a slot map, for docs/benchmarks/cluster-benchmarks.md.
+"""Measures Goblin's Redis protocol on several servers, for docs/benchmarks/cluster-benchmarks.md.
 
     redis_hosts.py GOBLIN REQUEST_LOOP VALKEY DIR [PART...]
 
-The parts are protocols, servers, valkey and caches. Rates are medians of five interleaved runs with 64 clients.
+The first three arguments are programs: goblin, the load generator request_loop.c, and Valkey's
+server. DIR takes the temporary stores. Without a PART, all of these run:
+
+    protocols   Redis against memcached on a replicated cluster, also with distant nodes
+    servers     one server with and without a slot map, the file that divides the keys' hash
+                slots among independent caches
+    valkey      a cluster against replicated Valkey: rates, and writes lost in a failover
+    caches      the share of keys that still hit after a cache joins or leaves a slot map
+
+Rates are medians of five interleaved runs with 64 clients. The results are printed as text.
 """
 import contextlib
 import functools

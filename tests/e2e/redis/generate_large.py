@@ -1,4 +1,14 @@
-"""Random commands that move collections across each size at which their stored form changes."""
+"""Generates random Redis commands for large hashes, sets and sorted sets.
+
+differ.py sends these commands to Goblin and to a real Redis, and compares the replies. Goblin
+changes a collection's stored form as it grows. A small one is compact: a single object. A large one
+keeps most members in further objects, its tables, which have several classes of size. SIZES and
+LENGTHS are chosen to move collections back and forth across such limits.
+
+A key is a letter and 0 or 1: s is a set, h a hash, z a sorted set, and f a hash with a few long
+values. step() returns the next commands, sometimes within MULTI. listings() returns the commands
+that read all collections back.
+"""
 
 # Numbers of members: around the limits of order, of the compact form, and of the classes of tables.
 SIZES = [1, 1, 1, 2, 5, 40, 127, 129, 511, 513, 1500, 4097, 9000]

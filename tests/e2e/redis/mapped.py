@@ -1,4 +1,13 @@
-"""Caches under one slot map, for the tests."""
+"""Starts several Goblin caches that divide the keys among them as a Redis Cluster does, for tests.
+
+Each key hashes to one of 16,384 slots. The slot map is a text file that assigns every slot to one
+cache, and its generation is a number that rises with each change. All caches read the same file
+(--redis-slots), and read it again on SIGHUP.
+
+A Cache is one server process, and a Fleet is the caches with their map. new_fleet creates the
+caches without starting them. A test calls fleet.publish(members) to write a map, and then
+cache.start().
+"""
 import binascii
 import contextlib
 import os

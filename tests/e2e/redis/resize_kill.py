@@ -1,5 +1,15 @@
-"""A resize that consumes a volatile store continues after a kill. cli/resize_space.sh runs this in
-a mount namespace."""
+"""Tests that shrinking a store continues correctly after `goblin resize` was killed halfway.
+
+A resize copies the objects into a new store. The file system here is too small for both stores, so
+the resize consumes the old one: it deletes each segment file once that is copied. The test kills it
+when half of the segments are gone, and the server's next start must finish the work.
+
+The store is in volatile mode, so it may drop keys with a TTL, but no others. A large hash consists
+of a root, the object under its key, and a table, a further object with its fields. Each hash must
+be kept or dropped whole.
+
+The test mounts a tmpfs, so cli/resize_space.sh runs it in a mount namespace.
+"""
 import glob
 import os
 import random

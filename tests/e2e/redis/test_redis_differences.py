@@ -1,4 +1,9 @@
-"""The sessions of differ.py, at single servers. GOBLIN_SEED is the first seed, GOBLIN_DIFFER_SEEDS their number."""
+"""Tests that a single Goblin server gives the same replies as a real Redis or Valkey, the peer.
+
+differ.py sends the same random commands to both servers, and compares the replies. Each seed gives
+one sequence of commands, and the seeds are divided among the sets of server options in SERVERS.
+GOBLIN_SEED is the first seed, and GOBLIN_DIFFER_SEEDS their number.
+"""
 from differ import SERVERS, chosen_seeds, need_peer, run_seeds, start_peer
 from resp import new_site
 

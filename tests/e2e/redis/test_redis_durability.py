@@ -1,4 +1,18 @@
-"""With `written` and `synced`, commands share their wait for the drive, and no reply precedes it."""
+"""Tests Redis commands on a server whose writes wait for the drive.
+
+With --durability written, a write is acknowledged only after its pwrite, and with `synced` only
+after an fdatasync. The tests check three promises:
+
+- Commands share that wait. A pipeline of thousands of writes needs only a few system calls.
+- No reply that depends on a write leaves before the wait has ended.
+- If the wait fails, no command that depends on it reports a success.
+
+Further tests check WAIT and WAITAOF, and the data that survives a kill or a simulated power cut.
+
+start_with_faults preloads a library (failing_writes.c) into the server. While a file such as
+hold-pwrite or fail-fdatasync exists, that call blocks or fails; switch() creates such a file.
+`site` is a temporary directory in which a test starts its server.
+"""
 import contextlib
 import os
 import pathlib

@@ -1,4 +1,15 @@
-"""Every path that evicts keeps what is in use, and volatile mode also what has no TTL."""
+"""Tests which Redis keys a server keeps when it has to evict.
+
+In cache mode any key may be evicted, but keys that are being read must stay. In volatile mode only
+keys with a TTL may be evicted; the others are called lasting. These rules must hold wherever
+objects are dropped: in a full store, after a kill, and at a restart with less disk or memory.
+
+A large collection consists of a root, the object under its key, and hidden objects with its
+members, its tables. It must be evicted whole, and its tables must not be counted as keys.
+
+The tests name their lasting keys "setting", and most keys with a TTL "page". `site` is a temporary
+directory in which a test starts its server.
+"""
 import os
 import random
 import subprocess

@@ -1,4 +1,14 @@
-"""A server whose disk or memory is full can be made smaller, listed and purged."""
+"""Tests that a server whose disk or memory is full still accepts the commands that add no data.
+
+In store mode, a full server refuses new data with the error OOM instead of evicting. Users must
+still be able to free space, although a removal or a new expiry also has to be written to the log.
+So the tests fill the disk with values, or the memory with keys, and then run such commands
+(shrink). Listing keys and purging them by prefix must work too, and new data must be accepted again
+once space is free.
+
+A store's log consists of parallel lanes, which fill separately. `site` is a temporary directory in
+which a test starts its server.
+"""
 import itertools
 import json
 import random

@@ -1,4 +1,12 @@
-"""Each key that a command reads counts once, as a hit or a miss, in the metrics, in INFO and in the access log."""
+"""Tests that each key which a Redis command reads is counted exactly once, as a hit or a miss.
+
+Every command in READS runs on an absent key and on an existing one, with a small and a large value,
+and in each of the WAYS: alone, within MULTI, and from a script. The counts in /metrics and in INFO
+must agree. The metrics divide the gets by tier, which is `ram` or `disk` for a hit, and `miss`
+otherwise. The access log must name each key that missed.
+
+`site` is a temporary directory in which a test starts its server.
+"""
 import re
 
 from resp import Error, expect, new_site

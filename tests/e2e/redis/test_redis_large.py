@@ -1,4 +1,17 @@
-"""A large collection is cheap to change, is whole or absent after anything, and leaves no space behind."""
+"""Tests large Redis hashes, sets and sorted sets, which Goblin stores as several objects.
+
+A small collection is compact: a single object. A large one has a root, the object under its key,
+and tables, hidden objects with most of its members. Recent changes collect in the root's journal,
+and are merged into tables later. The tests check three promises:
+
+- A small change of a large collection reads and writes little.
+- After a kill, an eviction or the loss of a table, a collection is either whole or absent.
+- However a key goes away, its tables are freed. The metric `objects` counts tables too.
+
+A tag is a set in which a web framework lists its cached items. A transaction that is too large for
+one atomic batch is written in pieces, in an order that leaves no item missing from its tag. `site`
+is a temporary directory in which a test starts its server.
+"""
 import contextlib
 import itertools
 import json

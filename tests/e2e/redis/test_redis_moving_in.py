@@ -1,4 +1,11 @@
-"""Runs the commands of docs/guide/moving-in.md against real servers, and compares the data."""
+"""Tests the recipes in docs/guide/moving-in.md, which copy data into Goblin from Redis, from
+another Goblin and from memcached.
+
+Each test fills a real source server and starts an empty Goblin. It extracts the shell commands of
+one section from the page, replaces the hosts `old` and `new` with the two local servers, and runs
+them. The values and expiries must then have arrived. `site` is a temporary directory in which a
+test starts its Goblin.
+"""
 import contextlib
 import os
 import pathlib

@@ -1,13 +1,21 @@
-"""Opens the stores that released servers filled over the Redis protocol, with the same options.
+"""Tests that this build still reads the Redis data that earlier releases have written.
 
-The test checks the archives in tests/releases. manual_record writes them into $OUTPUT, with GOBLIN of
-that release.
+Each archive in tests/releases holds a store that a released server filled over the Redis protocol,
+and a manifest with that server's options. The test unpacks each archive, starts this build on it
+with the same options, and checks the data. An archive's name is KIND-MODE-INDEX-ENDING.txz, where
+the ending shows whether the server was closed or killed. KINDS has the functions for each kind:
 
-redis-*.txz hold every type, with and without an expiry, in several databases. In full-*.txz, keys
-fill the memory. Each of those also lists the keys that the release itself found in a copy of it.
-large-*.txz hold collections of about 1 MiB, and tables-*.txz collections that consist of several
-tables. In clears-*.txz, only the file CLEARS hides the keys of flushed databases. In twins-*.txz,
-only the file BLOCKS holds the last acknowledged changes.
+    redis    every type, with and without an expiry, in several databases
+    full     keys fill the memory; the archive also lists the keys that the release itself
+             found in a copy of the store
+    large    collections of about 1 MiB
+    tables   collections that consist of a root object and several further ones, their tables
+    clears   only the file CLEARS, which records flushes, hides the keys of flushed databases
+    twins    only the shadow blocks in the file BLOCKS, the copies of buffered writes that
+             survive a kill, hold the last acknowledged changes
+
+manual_record is no part of the usual run. It writes new archives into $OUTPUT, with the program of
+the release that $GOBLIN names.
 """
 import collections
 import itertools

@@ -1,4 +1,14 @@
-"""A script stays within its time, its memory and its commands. differ.py checks what scripts return."""
+"""Tests the limits and the isolation of Lua scripts (EVAL). differ.py checks what scripts return.
+
+A script that exceeds its time or its memory must be stopped, and must then change nothing. A script
+must not reach the host, or run commands that are forbidden in scripts. The server reuses its Lua
+states, so the tests also check that a script's changes to the libraries are invisible to the next:
+they run each of CHANGES, and compare the results of PROBES with those on a new server.
+
+A script runs either on the loop, the thread that serves the connections, or on a worker thread.
+Short scripts should stay on the loop. One that proves too long there moves to a worker, and must
+still take effect only once. `site` is a temporary directory in which a test starts its server.
+"""
 import pathlib
 import resource
 

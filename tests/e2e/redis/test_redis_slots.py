@@ -1,4 +1,18 @@
-"""The protocol of Redis Cluster on one server, and on caches under a slot map."""
+"""Tests the protocol of Redis Cluster on one server, and on several independent caches that divide
+the keys.
+
+Each key hashes to one of 16,384 slots. With --redis-cluster, one server owns them all. With
+--redis-slots, a file called the slot map assigns each slot to one cache, and its generation rises
+with each change. A fleet is a group of caches with their map.
+
+A cache must refuse a foreign key, whose slot belongs to another cache, in every protocol. No data
+moves with a slot. So a cache must clean a slot, that is, delete its keys, before it serves that
+slot again: the values may have changed elsewhere in the meantime. The tests change maps and kill
+caches, and require that no old value returns.
+
+In the maps of two caches, the key "a" (slot 15495) belongs to the second, and "b" (3300) to the
+first. `site` is a test's temporary directory.
+"""
 import collections
 import os
 import pathlib
