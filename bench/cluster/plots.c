@@ -1,6 +1,16 @@
 /*
- * Plots throughput and latency against the number of clients with gnuplot. Each topology gets one
- * plot for the write-only case and one for the read-only cases.
+ * Draws the plots of `goblin-bench cluster`, which measures a Goblin cluster and an etcd cluster
+ * under the same load. Each plot shows throughput and latency against the number of clients.
+ *
+ * The input is a list of *rows*, one for each measurement. A row names its *system* (Goblin or
+ * etcd), its *topology* (all nodes in one data centre, or spread over several), its *case* (such as
+ * writes, or reads at a follower) and its *read mode*. In mode `quorum` a majority confirms each
+ * read, in mode `lease` the leader relies on a recent confirmation, and in mode `stale` a node
+ * serves its own data without any. Writes have mode 0.
+ *
+ * Each topology gets one plot for the write-only case and one for the read-only cases, such as
+ * cluster_same-dc_reads.svg. A *series* is the curve of one system in one read mode. This file
+ * builds the commands for a plot as text, and bench/util/gnuplot.h runs them.
  */
 #include <errno.h>
 #include <math.h>
@@ -21,6 +31,7 @@ struct cluster_plot {
     unsigned series;
 };
 
+/* Returns whether the row belongs to this series of the plot. */
 static bool is_point(const struct cluster_plot *plot, const struct gb_cbench_row *row,
                      unsigned series)
 {
@@ -48,11 +59,12 @@ static void write_data(FILE *out, struct cluster_plot *plot)
     }
 }
 
-/* Writes a curve of data column `column` for each series that has points. The colour shows the
- * system and the point the read mode. The p99 curves are dashed, and are not in the key. */
+/* Writes a curve of data column `column` (2: qps, 3: p50, 4: p99) for each series that has points.
+ * The colour shows the system, and the shape of the points shows the read mode. The p99 curves are
+ * dashed, and are left out of the legend. */
 static void write_curves(FILE *out, const struct cluster_plot *plot, unsigned column)
 {
-    static const unsigned points[MODES] = {7, 9, 7, 4};
+    static const unsigned points[MODES] = {7, 9, 7, 4}; /* circle, triangle, circle, square */
     for (unsigned series = 0; series < SERIES; series++) {
         if (gb_cbench_has(plot->series, series)) {
             fprintf(out, " $s%u using 1:%u with linespoints lc %u lw 2 pt %u ps 0.7 dt %u", series,
@@ -63,8 +75,8 @@ static void write_curves(FILE *out, const struct cluster_plot *plot, unsigned co
     }
 }
 
-/* Writes the colours and the title, which compares the highest rates. Of the reads it compares
- * those that a majority confirms, because etcd has no leases. */
+/* Writes the colours and the title, which compares the highest rates of the two systems. For reads
+ * it compares only the mode `quorum`, because etcd has no mode `lease`. */
 static void write_heading(FILE *out, const struct cluster_plot *plot)
 {
     char subject[64];

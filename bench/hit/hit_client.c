@@ -1,8 +1,15 @@
 /*
- * Starts a memcached or Valkey server for `goblin-bench hit-ratio`, and exchanges lines and values
- * with it over one blocking socket. Values are generated from their object's number, so every value
- * that comes back can be verified. A send or receive that stalls for TIMEOUT_S fails. hit_client.h
- * describes the order of the calls.
+ * The client through which `goblin-bench hit-ratio` measures memcached and Valkey. That benchmark
+ * replays one trace of requests through several caches, and prints a *row* of results for each.
+ *
+ * This file starts the server as a child process, exchanges lines and values with it over one
+ * blocking socket, and stops it again. Each value is generated from the number of its object in the
+ * trace, so every returned value can be verified without a stored copy. A send or receive
+ * that stalls for TIMEOUT_S fails.
+ *
+ * A server that is missing or fails does not end the benchmark. The reason is kept in
+ * client->error, and gb_hit_client_close puts it in the row's note. hit_client.h describes the
+ * order of the calls.
  */
 #include "bench/hit/hit_client.h"
 
@@ -33,6 +40,7 @@ int gb_hit_client_prepare(struct gb_hit_client *client, const char *program, con
         return gb_explain_fail(&client->error, -ENOENT, "%s was not found: install it, or give %s",
                                program, flag);
     }
+    /* The text of all arguments has a fixed size. Leave half of it for the other arguments. */
     if (strlen(path) + strlen(client->run->dir) > GB_NET_ARGUMENT_TEXT / 2) {
         return gb_explain_fail(&client->error, -E2BIG, "give a shorter --dir or %s", flag);
     }
@@ -75,6 +83,7 @@ int gb_hit_client_close(struct gb_hit_client *client, int result, const char *ve
     if (client->input != NULL) {
         fclose(client->input);
     }
+    /* The next run measures how much the cache still has after a crash. */
     if (client->run->part == GB_HIT_BEFORE_KILL && client->server.pid > 0) {
         kill(client->server.pid, SIGKILL);
     }

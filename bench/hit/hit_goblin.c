@@ -1,4 +1,18 @@
-/* Replays a trace through the library, with its default options, and verifies every hit. */
+/*
+ * The Goblin driver of `goblin-bench hit-ratio`, which replays one trace of requests through
+ * several caches and prints a *row* of results for each (hit.h).
+ *
+ * It opens a store through the library, with the benchmark's disk and memory sizes and otherwise
+ * default options. The replay calls `get`, `put` and `count` below. Each value is generated from
+ * the number of its object, so every hit is verified. The driver also measures the *live share*:
+ * the bytes of the objects that the cache holds, divided by its disk size, and averaged over the
+ * time since the first eviction.
+ *
+ * Some traces also measure what a cache keeps after a crash. They take two runs in the same
+ * directory: the first (GB_HIT_BEFORE_KILL) ends with SIGKILL while the store is open, and the
+ * second (GB_HIT_AFTER_KILL) opens it again and repeats the last gets. Each of the two runs in a
+ * child process. Any other trace takes one run (GB_HIT_WHOLE) in this process.
+ */
 #include "base/explain.h"
 #include "bench/hit/hit.h"
 #include "bench/util/interrupt.h"
@@ -16,9 +30,9 @@
 #include <goblin/reader.h>
 #include <goblin/stats.h>
 
-/* The live bytes are sampled this often while as many bytes are put as the store holds. */
+/* The live share is sampled after every 1/256 of the store's size has been put. */
 enum { SAMPLES_PER_FILL = 256 };
-enum { POLL_US = 10000 };
+enum { POLL_US = 10000 }; /* between checks whether the child has ended */
 
 struct hit_goblin_cache {
     const struct gb_hit_run *run;
@@ -26,12 +40,13 @@ struct hit_goblin_cache {
     struct goblin *store;
     struct goblin_reader *reader;
     struct goblin_buffer value;
-    uint64_t refused;
+    uint64_t refused;         /* puts of values that are too large */
     uint64_t unsampled_bytes; /* put since the last sample */
     double samples;           /* taken since the first eviction */
-    double live_shares;       /* their total */
+    double live_shares;       /* the sum of those samples */
 };
 
+/* Returns GOBLIN_OK for a hit, GOBLIN_MISS, or an error. */
 static int get(void *arg, const struct gb_hit_object *object)
 {
     struct hit_goblin_cache *cache = arg;
@@ -46,6 +61,8 @@ static int get(void *arg, const struct gb_hit_object *object)
     return rc;
 }
 
+/* Reads the statistics into `stats`. Adds a sample of the live share if the cache has begun to
+ * evict, for lack of disk (`left_disk`) or of memory (`left_ram`). */
 static void sample(struct hit_goblin_cache *cache, struct goblin_stats *stats)
 {
     goblin_stats(cache->store, stats);
@@ -67,7 +84,8 @@ static int put(void *arg, const struct gb_hit_object *object)
         .expires_ms = object->ttl_s == 0 ? 0 : ((int64_t)time(NULL) + object->ttl_s) * 1000};
     int rc = goblin_put(cache->store, (struct goblin_slice){object->key, object->key_len},
                         (struct goblin_slice){value, len}, &options, NULL);
-    /* For a smaller value, -ENOSPC means that the file system is full. */
+    /* A cache may refuse a value that is large for its size. For a smaller value, -ENOSPC means
+     * that the file system is full, which is an error. */
     if (rc == GOBLIN_ETOOBIG || (rc == -ENOSPC && len > store_bytes / 4)) {
         cache->refused++;
         return 0;
@@ -104,7 +122,8 @@ static void complete_row(struct hit_goblin_cache *cache, struct gb_hit_row *row)
              cache->refused);
 }
 
-/* Leaves the store open if a kill follows. */
+/* Opens the store, replays the run's requests and fills in `row`. Leaves the store open if a kill
+ * follows. Returns 0 or an error. */
 static int measure(const struct gb_hit_run *run, enum goblin_index index, struct gb_hit_row *row,
                    struct goblin_error *error)
 {
@@ -116,7 +135,8 @@ static int measure(const struct gb_hit_run *run, enum goblin_index index, struct
     options.size_bytes = run->options->size_bytes;
     options.memory_bytes = run->options->memory_bytes;
     if (run->part != GB_HIT_WHOLE) {
-        /* Memory decides this comparison, so leave out the part that a server's network takes. */
+        /* Memory decides this comparison with servers. Leave out the eighth that Goblin would need
+         * for its network buffers as a server. */
         options.memory_bytes -= options.memory_bytes / 8;
     }
     options.index = index;
@@ -137,14 +157,15 @@ static int measure(const struct gb_hit_run *run, enum goblin_index index, struct
     return rc < 0 ? rc : 0;
 }
 
-/* Shared with the child, which alone uses it until it has ended. */
+/* The child's results, in shared memory. The parent reads them only after the child has ended. */
 struct hit_child_outcome {
     int result;
     struct gb_hit_row row;
     struct goblin_error error;
 };
 
-/* Measures in a child process, which then kills itself. */
+/* Measures in a child process, which then kills itself. The result stays -ECHILD if the child dies
+ * before it has finished. */
 static int measure_in_child(const struct gb_hit_run *run, enum goblin_index index,
                             struct hit_child_outcome *outcome)
 {

@@ -1,8 +1,18 @@
 /*
- * Replays a trace through memcached, with or without extstore, over one loopback connection.
+ * The memcached driver of `goblin-bench hit-ratio`, which replays one trace of requests through
+ * several caches and prints a row of results for each (hit.h).
  *
- * extstore does not make a put wait for the disk; it evicts from RAM instead. A replay at full
- * speed would measure that, so the client pauses in proportion to the bytes that it puts.
+ * It starts a memcached server with the benchmark's memory limit, and connects to it once over
+ * loopback. The replay calls `get`, `put` and `count` below, which send the text commands get, set
+ * and stats.
+ *
+ * *extstore* is memcached's optional disk tier. It collects values in *write buffers*, and writes
+ * those to a file that is divided into *pages*. The benchmark runs it *lazy*, which writes values
+ * when RAM is short, or *eager*, which writes them as soon as it can.
+ *
+ * If the disk falls behind, extstore does not make a put wait; memcached evicts from RAM instead. A
+ * replay at full speed would mostly measure those evictions, so the client pauses in proportion to
+ * the bytes that it puts.
  */
 #include "base/bits.h"
 #include "base/explain.h"
@@ -16,23 +26,25 @@
 #include <unistd.h>
 
 enum {
-    ITEM_HEADER_BYTES = 1024,
-    PAGES_MIN = 8,
-    PAGES_WANTED = 64,
+    ITEM_HEADER_BYTES = 1024, /* an upper bound on what memcached adds to a value */
+    PAGES_MIN = 8,            /* a file with fewer pages is not measured */
+    PAGES_WANTED = 64,        /* a small file gets pages of about 1/64 of its size */
     DEFAULT_PAGE_MIB = 64,
-    BUFFER_MIB = 8,
+    BUFFER_MIB = 8, /* a write buffer, unless pages are smaller or items larger */
     PAUSES_PER_MIB = 8,
 };
 
 struct memcached_cache {
     struct gb_hit_client client;
-    uint64_t pause_ms; /* for each MiB put */
-    uint64_t unpaused_bytes;
+    uint64_t pause_ms;       /* for each MiB put */
+    uint64_t unpaused_bytes; /* put since the last pause */
     char version[32];
 };
 
-/* Adds the sizes. An item must fit a write buffer, and that must divide a page. extstore evicts
- * whole pages and keeps some partly empty, so a small store gets small pages. */
+/* Adds the arguments for the largest *item* (a value with its key and header), and for extstore's
+ * pages, write buffers and file. An item must fit in a write buffer, and a page must be a multiple
+ * of that buffer. extstore evicts whole pages and keeps some partly empty, so a small file gets
+ * small pages: 1 GiB with small values has pages of 16 MiB. */
 static int add_sizes(const struct gb_hit_run *run, struct gb_net_argv *argv,
                      struct goblin_error *error)
 {
@@ -72,7 +84,8 @@ static int add_extstore(const struct gb_hit_run *run, bool is_eager, struct gb_n
         return gb_explain_fail(error, -E2BIG, "give a shorter --dir or --memcached-options");
     }
     int rc = add_sizes(run, argv, error);
-    /* A replay is short, so the flusher and the slab mover must react sooner than by default. */
+    /* A replay is short, so memcached's background threads must react sooner than by default. One
+     * writes values to disk, and another moves RAM between the size classes of items. */
     gb_net_argv_add(argv, "-oext_max_sleep=1000,slab_automove_window=3%s%s%s",
                     is_eager ? ",ext_item_age=0" : "", extra[0] ? "," : "", extra);
     return rc;
@@ -88,8 +101,8 @@ static int start_server(struct gb_hit_client *client, enum gb_hit_extstore extst
     int rc = gb_hit_client_prepare(client, options->memcached, "--memcached", &argv);
     gb_net_argv_add(&argv, "-l%s", gb_net_server_host(&client->server));
     gb_net_argv_add(&argv, "-p%u", client->server.port);
-    gb_net_argv_add(&argv, "-U0");
-    gb_net_argv_add(&argv, "-t1");
+    gb_net_argv_add(&argv, "-U0"); /* no UDP */
+    gb_net_argv_add(&argv, "-t1"); /* one worker thread */
     gb_net_argv_add(&argv, "-m%" PRIu64, options->memory_bytes / GB_MIB);
     if (geteuid() == 0) {
         gb_net_argv_add(&argv, "-uroot");
@@ -114,6 +127,7 @@ static bool check_response(struct gb_hit_client *client, const char *expected)
     return is_refusal || strcmp(client->line, expected) == 0;
 }
 
+/* Returns GOBLIN_OK for a hit, GOBLIN_MISS, or an error. */
 static int get(void *arg, const struct gb_hit_object *object)
 {
     struct gb_hit_client *client = &((struct memcached_cache *)arg)->client;
@@ -146,6 +160,8 @@ static int put(void *arg, const struct gb_hit_object *object)
     return 0;
 }
 
+/* Reads the server's version and statistics. `left_disk` and `left_ram` count the objects that were
+ * evicted for lack of disk and of RAM. */
 static int count(void *arg, struct gb_hit_counters *counters)
 {
     struct memcached_cache *cache = arg;

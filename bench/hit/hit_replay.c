@@ -1,10 +1,26 @@
-/* The one loop that sends requests to every cache and counts its hits: see hit.h. */
+/*
+ * The request loop of `goblin-bench hit-ratio`, which compares the hit ratios of several caches.
+ * All caches are driven by this one loop, through the callbacks of struct gb_hit_cache, so they get
+ * exactly the same requests. The counts go into the cache's *row* of results.
+ *
+ * A *trace* is a list of requests. A normal request is a get, followed by a put if the get misses.
+ * An *upload* is a put alone. A trace has three consecutive ranges, of which the first and the last
+ * may be empty:
+ *
+ *     | warm-up | measured requests | sample |
+ *
+ * The *warm-up* fills the cache, and is not counted. The *sample* measures what a cache keeps after
+ * a crash: its gets are sent once before the cache is killed, and again after the restart
+ * (GB_HIT_AFTER_KILL). Its misses are not stored, because they would otherwise be hits the second
+ * time. hit.h describes the calls.
+ */
 #include "bench/hit/hit.h"
 #include "bench/util/interrupt.h"
 
 #include <errno.h>
 
-/* Replays the requests in [first, end). The misses of the sample are not stored. */
+/* Replays the requests in [first, end), and adds their counts to `row`. Returns 0, an error of the
+ * cache, or -EINTR after a signal. */
 static int replay_range(const struct gb_hit_trace *trace, uint64_t first, uint64_t end,
                         const struct gb_hit_cache *cache, struct gb_hit_row *row)
 {
@@ -61,6 +77,7 @@ int gb_hit_replay_part(const struct gb_hit_run *run, const struct gb_hit_cache *
     if (rc >= 0) {
         rc = replay_range(trace, sample_at, trace->count, cache, &sample);
     }
+    /* The cache's own counters run from its start, so subtract the warm-up. */
     row->counters.drive_hits -= warm_up.counters.drive_hits;
     row->counters.written_bytes -= warm_up.counters.written_bytes;
     row->hits_before_kill = sample.hits;

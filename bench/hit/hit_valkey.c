@@ -43,6 +43,8 @@ static int start_server(struct gb_hit_client *client)
     return gb_hit_client_open(client, &argv);
 }
 
+/* Returns GOBLIN_OK for a hit, GOBLIN_MISS, or an error. The reply is "$-1" for a miss, and
+ * otherwise "$LENGTH" followed by the value. */
 static int get(void *arg, const struct gb_hit_object *object)
 {
     struct gb_hit_client *client = &((struct valkey_cache *)arg)->client;
@@ -56,6 +58,8 @@ static int get(void *arg, const struct gb_hit_object *object)
                                                              : gb_hit_client_fail(client, "GET");
 }
 
+/* Sends SETEX KEY TTL VALUE as an array of four strings, each preceded by its length. The trace
+ * must have a TTL. A refusal for lack of memory is counted, and is not an error. */
 static int put(void *arg, const struct gb_hit_object *object)
 {
     struct gb_hit_client *client = &((struct valkey_cache *)arg)->client;
@@ -73,6 +77,7 @@ static int put(void *arg, const struct gb_hit_object *object)
     return ok && strcmp(client->line, "+OK") == 0 ? 0 : gb_hit_client_fail(client, "SETEX");
 }
 
+/* Reads the server's version, its number of keys, and the keys that it has evicted (`left_ram`). */
 static int count(void *arg, struct gb_hit_counters *counters)
 {
     struct valkey_cache *cache = arg;

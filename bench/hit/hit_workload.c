@@ -1,4 +1,18 @@
-/* Generates the synthetic workloads of goblin-bench hit-ratio: see hit_trace.h. */
+/*
+ * Generates the synthetic traces of `goblin-bench hit-ratio`, which replays one *trace*, a list of
+ * requests, through several caches to compare their hit ratios. There are four workloads:
+ * - `skewed` gets keys whose popularity follows Zipf's law: the key of rank r is requested in
+ *   proportion to 1 / r^exponent.
+ * - `stable` gets a few keys equally often, between *uploads*: puts of keys that are never read.
+ * - `scans` has popular keys too, interrupted by runs of gets for keys that never recur.
+ * - `small` gets small values under millions of long keys from a web shop. It begins with a
+ *   *warm-up* that is not counted, and ends with a *sample* of gets that is repeated after the
+ *   cache has been killed and restarted.
+ *
+ * The same seed gives the same trace. `scale` multiplies the numbers of keys and requests. A trace
+ * only numbers its objects, and gb_hit_workload_describe derives from that number the key that the
+ * caches get. hit_trace.h describes the calls.
+ */
 #include "base/rng.h"
 #include "bench/hit/hit_trace.h"
 #include "bench/workload/popularity.h"
@@ -8,7 +22,9 @@
 #include <math.h>
 #include <stdlib.h>
 
-/* Gets of the recurring keys, in rounds. Each round ends with keys that never recur. */
+/* The first three workloads. Each has `gets` gets of `keys` recurring keys, divided into rounds.
+ * Each round ends with requests for new keys that never recur. An exponent of 0 makes all keys
+ * equally popular. */
 static const struct workload_shape {
     double keys;
     double gets;
@@ -23,7 +39,8 @@ static const struct workload_shape {
     [GB_HIT_SCANS] = {10000, 100000, 1, 4, 10, 3000, false},
 };
 
-/* Returns a new array of `gets` key numbers in random order, or NULL if memory runs out. */
+/* Returns a new array of `gets` key numbers in random order, in which each key occurs as often as
+ * Zipf's law predicts. Returns NULL if memory runs out. */
 static uint32_t *draw_keys(struct gb_rng *rng, uint32_t keys, uint64_t gets, double zipf_exponent)
 {
     uint32_t *counts = calloc(keys, sizeof(*counts));
@@ -42,6 +59,8 @@ static uint32_t *draw_keys(struct gb_rng *rng, uint32_t keys, uint64_t gets, dou
     return order;
 }
 
+/* Appends a request for the key `number`. The size that is drawn here counts only for the first
+ * request of a key. */
 static int add_request(struct gb_hit_trace *trace, const struct workload_shape *shape,
                        struct gb_rng *rng, uint32_t number, bool is_upload)
 {
@@ -51,8 +70,10 @@ static int add_request(struct gb_hit_trace *trace, const struct workload_shape *
     return gb_hit_trace_add(trace, key, (uint64_t)bytes, is_upload);
 }
 
-/* Most keys are requested less than once, so exact counts (draw_keys) would never repeat them.
- * This draws each rank instead, by inverting the integral of Zipf's density. */
+/* Generates the workload `small`. Most of its keys are expected less than once, so exact counts
+ * (draw_keys) would never repeat them. This draws the rank of each request instead. The integral of
+ * Zipf's density x^-exponent is proportional to x^power. So it draws a uniform number between the
+ * values of x^power at 0.5 and at the number of keys plus 0.5, solves for x, and rounds. */
 static int generate_small(struct gb_hit_trace *trace, double scale, uint64_t seed)
 {
     enum { KEYS = 3200000, WARM_UP = 1440000, MEASURED = 480000, SAMPLE = 50000 };

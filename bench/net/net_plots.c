@@ -1,8 +1,16 @@
 /*
- * Draws two plots for each case: a bar chart of throughput by workload and peer, and the
- * complementary cumulative distribution (CCDF) of latency, which is the fraction of requests slower
- * than a given time. Workloads that only prepare or check are left out, unless a case has no
- * others.
+ * Draws the plots of `goblin-bench net`, which compares Goblin with other servers under one load
+ * generator. A *case* is one scenario, a *workload* is a pattern of requests within a case, and a
+ * *peer* is a kind of server, such as goblin or nginx. A *row* holds the results of one workload on
+ * one peer.
+ *
+ * Each case gets two plots, for which this file writes the data and the gnuplot commands:
+ * - net_CASE.svg is a bar chart of throughput by workload and peer.
+ * - net_CASE_latency.svg is the complementary cumulative distribution (CCDF) of latency, which is
+ *   the fraction of requests slower than a given time.
+ *
+ * *Setup* workloads, which only prepare or check, are left out unless a case has no others. The
+ * functions that draw return a negative error, or else 0 or 1; a missing gnuplot is not an error.
  */
 #include "bench/net/net.h"
 
@@ -42,6 +50,8 @@ struct net_plot {
     struct net_plot_names peers;
 };
 
+/* Lists the workloads and peers of the plot's case. A second pass includes the setup workloads, if
+ * the first has found no other. */
 static void collect_names(struct net_plot *plot)
 {
     for (int include_setup = 0; include_setup < 2 && plot->workloads.count == 0; include_setup++) {
@@ -55,7 +65,11 @@ static void collect_names(struct net_plot *plot)
     }
 }
 
-/* Returns whether the peer shows what is possible, or is another build of Goblin. */
+/* Returns whether the peer is a reference rather than a competitor. A reference is drawn in grey,
+ * and the title compares Goblin with it only if there is no competitor. "null" is a minimal server,
+ * "fio" measures the drive alone, "limit" is the computed maximum for Goblin, and "baseline" is
+ * another build of Goblin. A server that had more resources than Goblin (`is_unequal`) is a
+ * reference too. */
 static bool is_limit(const struct net_plot *plot, const char *peer)
 {
     bool found = strcmp(peer, "null") == 0 || strcmp(peer, "fio") == 0 ||
@@ -68,7 +82,8 @@ static bool is_limit(const struct net_plot *plot, const char *peer)
     return found;
 }
 
-/* Returns the peers with their throughput in one workload, or with their p99. */
+/* Returns the figures that a title compares: the throughput of each peer in one workload or, with
+ * `is_latency`, its p99 latency. */
 static struct gb_gnuplot_legend make_legend(const struct net_plot *plot, const char *workload,
                                             bool is_latency)
 {
@@ -90,8 +105,9 @@ static struct gb_gnuplot_legend make_legend(const struct net_plot *plot, const c
     return legend;
 }
 
-/* Returns `text`, with the colours and a title. That has a line for the workload with Goblin's
- * highest ratio, and one for the lowest. */
+/* Writes the gnuplot commands for the colours and the title to `text`, and returns it. A workload's
+ * *ratio* is Goblin's figure divided by that of the best other peer, or 0 if either is missing. The
+ * title has one line for the workload with the highest ratio, and one for that with the lowest. */
 static const char *format_heading(char text[HEADING_MAX], const struct net_plot *plot,
                                   bool is_latency)
 {

@@ -1,6 +1,19 @@
 /*
- * Draws the plots of a report: writes a data file for each and runs gnuplot on it. The drawing
- * functions return 1 if they drew the plot, 0 if gnuplot is missing, or a negative error.
+ * Draws the plots for the report of a benchmark study, which replays the same reads through several
+ * storage *engines*: Goblin, its competitors, and *baselines* that keep no values and only measure
+ * the harness or the device.
+ *
+ * Each plot has a data file NAME.dat, with gnuplot data blocks for each engine, and becomes
+ * NAME.svg:
+ * - rss shows the memory of the process over time.
+ * - latency_cdf, first_last and throughput show the times to the first and last byte of a value,
+ *   and the rate of the replay. Their data comes from reads.csv, the record of every read.
+ * - link shows the throughput that those reads would reach over ideal network links of various
+ *   rates.
+ *
+ * The title of a plot compares Goblin with its best competitor by one figure, such as the mean
+ * latency. The drawing functions return 1 if they drew the plot, 0 if gnuplot or the data is
+ * missing, or a negative error.
  */
 #include <errno.h>
 #include <math.h>
@@ -20,23 +33,26 @@ enum { SETTINGS_MAX = 512 };
 /* A plot of <name>.dat, whose title compares the engines by `figure`. */
 struct report_plot {
     const char *name;
-    const char *subject;
-    const char *unit;
-    bool is_cost;
+    const char *subject; /* begins the title */
+    const char *unit;    /* of the figure */
+    bool is_cost;        /* a lower figure is better */
     double (*figure)(const struct gb_engine_result *engine);
-    const char *settings;
-    const char *curves; /* of the engines 0 to `last`, from the file `data` */
+    const char *settings; /* gnuplot commands for the axes */
+    const char *curves;   /* the arguments of `plot`; draw() defines `data` and `last` for them */
 };
 
+/* One curve for each engine. `data` is the name of the data file, and `last` is the number of the
+ * last engine. */
 #define EACH_ENGINE(style)                                                                         \
     "for [i=0:last] data index i using 1:2 with " style " title columnheader(1)"
 
-/* `null` moves no data, so its rate would flatten every other curve. */
+/* The baseline `null` moves no data, so its rate would flatten every other curve. */
 static bool is_plotted(const struct gb_engine_result *engine)
 {
     return strcmp(engine->name, "null") != 0;
 }
 
+/* Returns the plotted engines, each with its figure for the plot's title. */
 static struct gb_gnuplot_legend make_legend(const struct gb_bench_report *report,
                                             const struct report_plot *plot)
 {

@@ -1,4 +1,19 @@
-/* Writes gnuplot scripts and runs them: see gnuplot.h. */
+/*
+ * Draws the plots of all benchmarks with the gnuplot program, in one style. gb_gnuplot_draw writes
+ * a common preamble and the caller's commands to NAME.gp, and runs that script to get NAME.svg. It
+ * is not an error if gnuplot is not installed.
+ *
+ * The colours and the title come from a *legend*, which lists the *series* of a plot. A series is
+ * one measured system with one *figure*, such as its throughput; 0 means that it was not measured.
+ * There are three kinds:
+ * - Goblin's series have names that begin with "goblin", and are green.
+ * - A *peer* is a competitor, and gets another colour.
+ * - A *limit* is only a reference, such as the bare device or a system with more resources. It is
+ *   grey.
+ *
+ * The title compares Goblin with the best peer, as in "Replay: goblin 900 MiB/s, 1.50 times that of
+ * rocksdb". gnuplot.h describes the calls.
+ */
 #include "bench/util/gnuplot.h"
 
 #include <errno.h>
@@ -51,7 +66,7 @@ const char *gb_gnuplot_colours(char text[GB_GNUPLOT_TEXT], const struct gb_gnupl
     text[0] = '\0';
     for (size_t i = 0; i < legend->count; i++) {
         const struct gb_gnuplot_series *series = &legend->series[i];
-        const char *colour = "009e73";
+        const char *colour = "009e73"; /* the green of Goblin's main series */
         if (!is_goblin(series)) {
             colour = series->is_limit ? greys[grey++ % GB_ARRAY_LEN(greys)]
                                       : others[other++ % GB_ARRAY_LEN(others)];
@@ -64,7 +79,8 @@ const char *gb_gnuplot_colours(char text[GB_GNUPLOT_TEXT], const struct gb_gnupl
     return text;
 }
 
-/* Returns the best peer, or else the best limit, or NULL if none has a figure. */
+/* Returns the best peer, or else the best limit, or NULL if none has a figure. The best figure is
+ * the lowest if the legend `is_cost`, and otherwise the highest. */
 static const struct gb_gnuplot_series *find_peer(const struct gb_gnuplot_legend *legend)
 {
     const struct gb_gnuplot_series *best[2] = {NULL, NULL}; /* indexed by is_limit */
@@ -108,7 +124,8 @@ const char *gb_gnuplot_title(char text[GB_GNUPLOT_TEXT], const struct gb_gnuplot
                        legend->subject, goblin->name, decimals(goblin->figure), goblin->figure,
                        legend->unit, ratio < 0.1 ? decimals(ratio) - 1 : 2, ratio, peer->name);
     }
-    /* A name from a file must not end the string or the line. */
+    /* Names may come from a file. Remove quotes and newlines between the outer quotes, because they
+     * would end the gnuplot string or its line. */
     for (char *at = text + 1; at[0] != '\0' && at[1] != '\0'; at++) {
         if (*at == '\'' || *at == '\n') {
             *at = ' ';
