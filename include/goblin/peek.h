@@ -1,5 +1,6 @@
 /*
- * Access to values for threads that have no reader (<goblin/reader.h>). Since 0.6.
+ * Access to values for threads that have no *reader*, the handle with which one thread reads from
+ * the disk (<goblin/reader.h>). Since 0.6.
  *
  * Such a thread can copy the bytes of a value that are in RAM. It can also *pin* a value, which
  * keeps the value readable after its key has changed, and hand the pin to a thread that has a
@@ -23,7 +24,8 @@ extern "C" {
 #endif
 
 /* Fills `to`, which may be empty, with the bytes from `offset` of the value. `flags` is 0,
- * GOBLIN_GET_QUIET or GOBLIN_GET_AUXILIARY, and decides how a hit or a miss is counted.
+ * GOBLIN_GET_QUIET or GOBLIN_GET_AUXILIARY, and decides how the call is counted: as a get, not at
+ * all, or only as an access of the object.
  * Returns: GOBLIN_OK; GOBLIN_MISS; GOBLIN_CHANGED for another version, or a shorter value.
  * Errors:  -EAGAIN if some of the bytes are not in RAM; GOBLIN_EKEY. */
 GOBLIN_NODISCARD int goblin_peek(struct goblin *store, struct goblin_slice key, uint64_t version,

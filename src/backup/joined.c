@@ -1,15 +1,18 @@
 /*
- * Pins and reads a value that consists of an *owner*, the object under the user's key, and hidden
- * *parts*. A backup uses this to store the value as one object; joined.h shows how. A pin keeps an
- * object's bytes readable after its key has changed.
+ * Pins and reads a value that is stored as several objects, as a large Redis collection is. The
+ * *owner* is the object under the user's key, and the hidden *parts* hold the rest, each in one of
+ * the owner's numbered *slots*. A backup uses this file to save such a value as one *joined*
+ * object: the owner's bytes, and then those of each part. A *pin* keeps an object's bytes readable
+ * after its key has changed. joined.h describes the calls.
  *
  * Problem: The objects are looked up one at a time, so a writer may replace parts after the owner
  * has been looked up. The backup must not mix two states of the value.
  *
- * Method: All objects are pinned before any is read. The owner's flags part_key its parts and hold
- * the sum of their ids (base/parts.h), so those flags are computed again from the parts that were
- * found. If they differ, or a part is missing, the owner is looked up again. If it has a new
- * version, the attempt is repeated. If it has not, the value really lacks a part.
+ * Method: All objects are pinned before any is read. The owner's flags name the slots in use and
+ * hold the sum of the parts' ids (base/parts.h), so those flags are computed again from the parts
+ * that were found. If they differ, or a part is missing, the owner is looked up again. If it has a
+ * new version, a writer has interfered, and the pinning starts over. If it has not, the value
+ * really lacks a part.
  *
  * Invariant: A writer deletes or replaces a part only after the owner has stopped naming it.
  */
@@ -29,6 +32,8 @@ void gb_joined_close(struct gb_joined *joined, struct goblin_reader *reader)
     joined->submitted = 0;
 }
 
+/* Pins the object that `info` describes, and appends it to joined->objects. Returns GOBLIN_OK;
+ * GOBLIN_MISS or GOBLIN_CHANGED if a writer has removed or replaced it; or an error. */
 static int add_pin(struct gb_joined *joined, struct goblin *store, struct goblin_slice key,
                    const struct goblin_info *info)
 {
@@ -72,6 +77,8 @@ static int pin_all(struct gb_joined *joined, struct goblin *store, struct goblin
     return GOBLIN_OK;
 }
 
+/* Repeats until the pins belong together, the key is no owner, or the same version of the owner is
+ * found again after a failure. */
 int gb_joined_open(struct gb_joined *joined, struct goblin *store, struct goblin_reader *reader,
                    struct goblin_slice key)
 {

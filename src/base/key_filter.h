@@ -2,9 +2,11 @@
  * A Bloom filter of 512 bits, which remembers a small set of keys without storing them.
  *
  * Adding a key sets two bits that are chosen by the key's hash. A key that was added is always
- * found, and another key may be found by mistake. Redis transactions (server/txn) use such filters
- * to remember keys between attempts, for example those that other writers have changed. A zeroed
- * struct is an empty filter.
+ * found, and another key may be found by mistake: with 30 keys in the filter, about one in 80 is.
+ * A zeroed struct is an empty filter.
+ *
+ * A Redis transaction (server/txn) runs again if another writer has changed a key that it read. It
+ * uses such filters to remember keys from one run to the next, for example the changed ones.
  */
 #ifndef GB_BASE_KEY_FILTER_H
 #define GB_BASE_KEY_FILTER_H
@@ -34,6 +36,7 @@ static inline bool gb_key_filter_has(const struct gb_key_filter *filter, uint64_
     return (first_bit & second_bit & 1) != 0;
 }
 
+/* Bits 0 to 8 of the hash choose the first of the two bits, and bits 16 to 24 the second. */
 static inline void gb_key_filter_add(struct gb_key_filter *filter, uint64_t hash)
 {
     const uint64_t other = hash >> 16;

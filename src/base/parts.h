@@ -1,7 +1,7 @@
 /*
- * Recognizes values that are stored as several objects, and derives the keys of those objects (ADR
- * 63). The server stores a large Redis collection that way, so that a small change need not rewrite
- * it all. The engine and the backup must know which objects belong together.
+ * Recognizes values that are stored as several objects, and derives the keys of those objects. The
+ * server stores a large Redis collection that way, so that a small change need not rewrite it all.
+ * The engine and the backup must know which objects belong together (ADR 63).
  *
  * The *owner* is the object under the user's key. Its *parts* are hidden objects that never change.
  * Each part has an id, and occupies one of the owner's 13 *slots*. The key of a part follows from
@@ -48,8 +48,8 @@ static inline uint32_t gb_parts_flags(uint32_t id)
     return GB_PARTS_PART_TAG << 24 | id % (1u << 24);
 }
 
-/* Returns an owner's flags after a part has been added in `slot`. For the first part, pass 0 as
- * `owner_flags`. */
+/* Returns an owner's flags after a part has been added in the unused `slot`. For the first part,
+ * pass 0 as `owner_flags`. The sum of the ids wraps around within its 11 bits. */
 static inline uint32_t gb_parts_add(uint32_t owner_flags, unsigned slot, uint32_t part_flags)
 {
     uint32_t sum_and_slots = owner_flags + (part_flags << GB_PARTS_SLOTS) + (1u << slot);
@@ -61,7 +61,8 @@ struct goblin_slice gb_parts_key(struct goblin_slice owner, unsigned slot,
                                  unsigned char buffer[GB_PARTS_KEY_BYTES]);
 /* Returns the slot of a part's key, or -1 for any other key. */
 int gb_parts_slot_of(struct goblin_slice key);
-/* Returns the group (<goblin/groups.h>) of the owner, for the key of a part. */
+/* Returns, for the key of a part, its owner's *group*: one of the 16 key spaces of a store
+ * (<goblin/groups.h>), such as a Redis database. */
 unsigned gb_parts_group_of(struct goblin_slice key);
 /* Returns the owner's key for the key of a part. The result points into `key` or into `buffer`. */
 struct goblin_slice gb_parts_owner(struct goblin_slice key,

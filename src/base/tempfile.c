@@ -1,8 +1,11 @@
 /*
- * Creates temporary files that have no name. It tries O_TMPFILE first. If the file system rejects
- * that flag, it creates a file with a random name and unlinks it at once. FUSE and NFS then rename
- * the open file to a hidden name, which gb_tempfile_remove_leftovers removes after a crash.
- * tempfile.h describes the calls.
+ * Creates temporary files that have no name, and so disappear when they are closed or the process
+ * dies. It tries O_TMPFILE first. If the file system rejects that flag, it creates a file with a
+ * random name and unlinks it at once.
+ *
+ * FUSE and NFS do not really unlink an open file, but rename it to a hidden name until it is
+ * closed. A crash of the host leaves that file behind, and gb_tempfile_remove_leftovers removes it.
+ * Errors are returned as a negative errno. tempfile.h describes the calls.
  */
 #include "base/tempfile.h"
 
@@ -36,6 +39,7 @@ int gb_tempfile_open_with(const struct gb_tempfile_calls *calls, const char *dir
 {
     flags |= O_RDWR | O_EXCL | O_CLOEXEC;
     int fd = calls->open(calls->arg, dir, flags | O_TMPFILE);
+    /* These three errors can mean that the file system or the kernel lacks O_TMPFILE. */
     if (fd != -EOPNOTSUPP && fd != -EISDIR && fd != -EINVAL) {
         return fd;
     }
@@ -55,6 +59,7 @@ int gb_tempfile_open_with(const struct gb_tempfile_calls *calls, const char *dir
     return fd;
 }
 
+/* Like open(2), but returns a negative errno for a failure. */
 static int open_path(void *arg, const char *path, int flags)
 {
     (void)arg;

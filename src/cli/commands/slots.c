@@ -35,6 +35,7 @@ struct slot_plan {
     unsigned moved;
 };
 
+/* Checks the addresses of the command line, and adds them to `map` as its servers. */
 static int list_servers(struct gb_slot_map *map, char **addresses, int count,
                         struct goblin_error *error)
 {
@@ -67,6 +68,8 @@ static void carry_over(struct slot_plan *plan)
         plan->new.owners[slot] = (uint16_t)new_numbers[plan->old.owners[slot]];
         held[plan->new.owners[slot]]++;
     }
+    /* A server's rank is the number of servers that hold more slots, or as many and come before
+     * it. */
     for (unsigned server = 1; server <= count; server++) {
         unsigned rank = 0;
         for (unsigned other = 1; other <= count; other++) {
@@ -111,6 +114,8 @@ static void balance(struct slot_plan *plan)
     }
 }
 
+/* Replaces the file atomically. Its first line is "generation N", and each further line has a
+ * server and its ranges of slots, as in "cache1:6379 0-5460 9000". */
 static int write_map(const struct gb_slot_map *map, const char *path, struct goblin_error *error)
 {
     struct gb_publish out;
@@ -139,6 +144,8 @@ static int write_map(const struct gb_slot_map *map, const char *path, struct gob
     return GOBLIN_OK;
 }
 
+/* Loads the old map, computes the new one, and writes it if any slot moves. A missing file counts
+ * as an empty map of generation 0. */
 static int update_file(struct slot_plan *plan, const struct gb_verb_call *call,
                        struct goblin_error *error)
 {

@@ -1,7 +1,13 @@
 /*
- * The command-line options that control how Redis clients discover the right server, through Redis
- * Cluster or Sentinel. The macros expand to rows of an option table (base/options.h), so that the
- * commands `serve`, `cluster start` and `cluster dev` can share them.
+ * The command-line options that control how Redis clients discover the right server. Clients have
+ * two protocols for that. With *Redis Cluster* they ask which server has the hash *slot* of a key.
+ * With *Sentinel* they ask for the address of the master that has a given name, and a *node*, a
+ * member of a replicated Goblin cluster, names its leader.
+ *
+ * The macros expand to rows of an option table (base/options.h), so that the commands `serve`,
+ * `cluster start` and `cluster dev` can share them. A row has the option's kind (FLAG takes no
+ * value, NAME takes a string), its name, the field that it sets, a placeholder for its value, and
+ * its help text.
  */
 #ifndef GB_CLI_REDIS_DISCOVERY_H
 #define GB_CLI_REDIS_DISCOVERY_H

@@ -1,9 +1,18 @@
 /*
- * Works out what a client without credentials can do on each listener of `goblin serve`, so that
- * the operator can be warned about open listeners. The result depends on the protocol: memcached
- * and Redis use the passwords of --auth-file, HTTP and gRPC each use a file of tokens, and some TLS
- * listeners can require client certificates. This file also warns about credential files that have
- * no effect. serve_access.h describes the two entry points.
+ * Works out the *anonymous access* of each listening address of `goblin serve`: what a client
+ * without credentials can do there. The server uses the result to warn its operator about open
+ * listeners; nothing here enforces access. This file also warns about credential files that have no
+ * effect.
+ *
+ * The result depends on the protocol. memcached and Redis use the passwords of --auth-file, HTTP
+ * and gRPC each use a file of tokens, and some TLS listeners can require client certificates. The
+ * admin listener uses the tokens of HTTP. A result has a *level*, and a warning with the remedy:
+ * - DENIED: the client can do nothing.
+ * - PUBLIC and PUBLIC_READ: it can only read content that is meant to be public.
+ * - READ and WRITE: it can read, or also write, and the operator may not intend that.
+ * - UNKNOWN: the token file could not be read.
+ *
+ * serve_access.h describes the two entry points.
  */
 #include "cli/serve/serve_access.h"
 
@@ -48,6 +57,8 @@ static int find_token_level(enum gb_anonymous_level *out, const char *path,
     return result;
 }
 
+/* Returns the access through an HTTP listener, given the level that the token file allows. With
+ * --proxy or --s3, the *origin*, the server whose responses are cached, decides who gets what. */
 static struct gb_anonymous_access find_http_access(const struct gb_serve_settings *settings,
                                                    enum gb_anonymous_level by_tokens)
 {
@@ -65,6 +76,7 @@ static struct gb_anonymous_access find_http_access(const struct gb_serve_setting
                        : "anyone can read, write and delete every object; use --http-tokens"};
 }
 
+/* Fills in all of `out`, even if a token file cannot be read. Returns the error of that file. */
 static int find_all(struct access_by_listener *out, const struct gb_serve_settings *settings,
                     struct goblin_error *error)
 {
@@ -146,6 +158,8 @@ static void check_tokens(const char *option, const char *path, bool has_listener
     gb_tokens_free(tokens);
 }
 
+/* `only_check` is true for --check-config, which starts no server. It then fails for a bad password
+ * file, and prints the warnings about open listeners that a starting server would log. */
 int gb_serve_access_report(const struct gb_server_options *server,
                            const struct gb_serve_settings *settings, bool only_check,
                            struct goblin_error *error)

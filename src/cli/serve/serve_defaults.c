@@ -1,8 +1,13 @@
 /*
- * Applies the defaults that a container image sets for `goblin serve` in GOBLIN_DEFAULT_ variables.
- * Each is used only if the user has not set the option in any other way. The default HTTP listener
- * does not use the passwords of --auth-file, so a user who has set only passwords gets a warning.
- * serve_defaults.h lists the variables.
+ * Applies the defaults that a container image sets for `goblin serve` in the environment:
+ * GOBLIN_DEFAULT_STORE, GOBLIN_DEFAULT_HTTP and GOBLIN_DEFAULT_ADMIN, for --store, --http and
+ * --admin. Each is used only if the user has not set the option in any other way. A node of a
+ * cluster gets only the admin listener.
+ *
+ * The default HTTP listener does not use the passwords of --auth-file. A user who has set only
+ * passwords might believe that the store is protected, and so gets a warning. That is not necessary
+ * with --proxy or --s3, where the origin server decides about access. serve_defaults.h describes
+ * the calls.
  */
 #include "cli/serve/serve_defaults.h"
 
@@ -25,6 +30,7 @@ static bool add_listener(struct gb_option_list *list, const char *option_variabl
     return true;
 }
 
+/* Returns whether the user has cancelled the default HTTP listener of the image. */
 bool gb_serve_defaults_exclude_http(void)
 {
     return gb_config_variable("GOBLIN_DEFAULT_HTTP") != NULL && getenv("GOBLIN_HTTP") != NULL;

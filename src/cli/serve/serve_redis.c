@@ -1,11 +1,17 @@
 /*
  * Checks that the Redis options of `goblin serve` fit together, and creates the server's Redis
- * protocol from them (serve_redis.h). Most checks concern the ways in which clients find the right
- * server:
+ * protocol from them (serve_redis.h). Each check returns GOBLIN_OK, or GOBLIN_EOPTION with a
+ * message for the user. Most checks concern the ways in which clients find the right server:
  *
- * - A *node*, a member of a replicated Goblin cluster (--cluster), can act as a Redis Sentinel.
- * - Any server can speak Redis Cluster instead (--redis-cluster).
- * - Independent caches can divide the hash slots of a Redis Cluster among them (--redis-slots).
+ * - A *node*, a member of a replicated Goblin cluster (--cluster), can act as a Redis *Sentinel*,
+ *   which clients ask for the address of the master.
+ * - Any server can speak *Redis Cluster* instead (--redis-cluster), in which keys are hashed to
+ *   *slots* and clients ask which server has each slot.
+ * - Independent caches can divide those slots among them, as a file with a *map* prescribes
+ *   (--redis-slots).
+ *
+ * In all three cases the server *announces* an address to clients: that of --redis-announce, or
+ * else its first Redis listener on TCP.
  */
 #include "cli/serve/serve_redis.h"
 
@@ -71,6 +77,8 @@ static bool is_valid_announce_address(const char *text, bool is_node)
     return false;
 }
 
+/* Checks the Sentinel listeners. Each kind, with or without TLS, needs a Redis listener of the same
+ * kind. */
 static int check_sentinel(const struct gb_serve_settings *settings,
                           const struct gb_redis_options *options, struct goblin_error *error)
 {
@@ -122,6 +130,8 @@ static int check_discovery(const struct gb_redis_options *options, struct goblin
     return GOBLIN_OK;
 }
 
+/* Checks the options that go with --redis-slots. A server deletes the keys of the slots that it
+ * loses, which only a cache may do. It must also find its own address in the map. */
 static int check_slots(const struct gb_serve_settings *settings,
                        const struct gb_redis_options *options, struct goblin_error *error)
 {

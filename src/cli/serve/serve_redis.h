@@ -1,6 +1,8 @@
 /*
- * Validates the Redis options of `goblin serve`, and creates the server's Redis protocol from them.
- * serve.c calls this once, before the server starts.
+ * Validates the Redis options of `goblin serve`, and creates the server's Redis *protocol* from
+ * them: the object that all Redis listeners share, with their passwords, TLS settings and limits.
+ * serve.c calls this once, before the server starts. Options that contradict each other, such as
+ * --redis-tls without a certificate, give GOBLIN_EOPTION and a message for the user.
  */
 #ifndef GB_CLI_SERVE_REDIS_H
 #define GB_CLI_SERVE_REDIS_H

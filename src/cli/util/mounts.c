@@ -1,9 +1,11 @@
 /*
- * Detects that a store's directory belongs on a drive that is not mounted, so that a service does
- * not create an empty store in its place (mounts.h). For each mount point in fstab at or above the
- * directory, this file uses stat to check whether something is mounted there. It cannot rely on the
- * kernel's list of mounts, because systemd's sandbox makes a mount point of each path that the
- * service may write.
+ * Keeps a service from creating an empty store on the root file system because the store's drive is
+ * not mounted. For example, the store /mnt/ssd/goblin looks like a new one while nothing is mounted
+ * on /mnt/ssd. mounts.h describes the calls.
+ *
+ * For each mount point in fstab at or above the directory, this file uses stat to check whether
+ * something is mounted there. It cannot rely on the kernel's list of mounts, because systemd's
+ * sandbox makes a mount point of each path that the service may write.
  */
 #include "cli/util/mounts.h"
 
@@ -20,6 +22,7 @@
 
 #include "base/explain.h"
 
+/* Returns whether the directory is absent, or empty apart from lost+found. */
 bool gb_mounts_is_unused(const char *name)
 {
     DIR *dir = opendir(name);

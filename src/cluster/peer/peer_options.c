@@ -1,6 +1,11 @@
 /*
- * Completes and checks the options that govern the connections between the nodes of a cluster: the
- * election timeout and the TLS files. A node does this before it starts; peers.h has the interface.
+ * Completes and checks the options that govern the connections between the nodes of a cluster,
+ * before a node starts (peers.h).
+ *
+ * The *election timeout* is how long a node waits without hearing from a leader before it tries to
+ * become one. The connections use TLS if the user gives a certificate and the authority that signs
+ * those of the other nodes. The private key may be in the certificate's file. The files are loaded
+ * here only to report a mistake early, and are released at once.
  */
 #include "base/explain.h"
 #include "cluster/peer/link.h"
@@ -10,6 +15,7 @@
 #define ELECTION_MS_DEFAULT 1000u
 #define ELECTION_MS_MAX     60000u
 
+/* Returns GOBLIN_OK, or an error that is explained in `error`. */
 int gb_peers_prepare_options(struct gb_cluster_options *options, struct goblin_error *error)
 {
     options->peer_key = options->peer_key != NULL ? options->peer_key : options->peer_cert;
