@@ -2,17 +2,21 @@
  * Implements goblin_capacity, which predicts how many objects of a given shape (struct
  * goblin_workload) fit in a store's memory. It changes nothing in the store.
  *
- * Problem: Every object needs memory in the index, even if its value is only on disk. The memory
- * plan (memory_plan.h), which divides the memory limit among its uses, gives the memory for keys in
- * bytes. With the packed index that amount even depends on the number of objects, because their
- * hash table takes a part.
+ * Problem: Every object needs memory in the index, even if its value is only on disk. The *memory
+ * plan* (memory_plan.h), which divides the memory limit among its uses, gives the memory for keys
+ * in bytes. That amount cannot simply be divided by the size of a key, because it may itself depend
+ * on the number of objects: their hash table takes a part of it.
  *
- * Method: The memory of one object follows from how the index encodes it. The hashed index keeps an
- * *item* for each object: a header, the key, and any *resident* bytes, which are the part of the
- * value that is kept in RAM. The packed index keeps a tree of *front-coded* keys, each stored
- * without the prefix that it shares with the previous key. Each key there has a *stub*, with the
- * object's location and attributes. A binary search then finds the largest number of objects that
- * the plan's rules allow.
+ * Method: The memory of one object follows from how the store's index encodes it.
+ * - The *hashed* index keeps an *item* for each object: a header, the key, and any *resident*
+ *   bytes, which are the part of the value that is kept in RAM. For scans it may also keep the
+ *   *ordered set*, a sorted copy of the keys.
+ * - The *packed* index keeps a tree of *front-coded* keys, each stored without the prefix that it
+ *   shares with the previous key. Each key there has a *stub*, with the object's location and
+ *   attributes. Objects with resident bytes have an item too. Near the memory limit, a *compaction*
+ *   packs the leaves of the tree more densely.
+ *
+ * A binary search then finds the largest number of objects that the plan's rules allow.
  *
  * Invariant: If a number of objects fits, every smaller number does.
  */
@@ -43,6 +47,7 @@ struct capacity_model {
     uint64_t expiry_bytes;   /* kept free so that the object can get an expiry later */
 };
 
+/* Returns the size of an object's stub, by encoding an example. */
 static uint64_t stub_bytes(const struct goblin *store, const struct goblin_workload *workload)
 {
     const struct gb_stub_layout layout =
@@ -53,7 +58,8 @@ static uint64_t stub_bytes(const struct goblin *store, const struct goblin_workl
     return gb_stub_encode(&layout, &stub, encoded);
 }
 
-/* The shadow blocks (log/shadows.h) take memory only if the store could map their file. */
+/* Returns whether the *shadow blocks*, the copies of the write buffers that survive a kill
+ * (log/shadows.h), take memory. They do only if the store could map their file. */
 static bool has_mapped_shadows(struct goblin *store)
 {
     (void)pthread_mutex_lock(&store->lanes[0].shadows.lock);
@@ -82,6 +88,8 @@ static struct capacity_model make_model(struct goblin *store,
     if (!has_mapped_shadows(store)) {
         model.plan.shadows_bytes = 0;
     }
+    /* With the option `shrink_reserve`, every object must be able to get an expiry later. That
+     * needs a longer stub, or the wide form of the item's header. */
     if (gb_budget_has_shrink_reserve(store) && !workload->expires) {
         uint64_t wide_bytes = gb_align_up(gb_shape_fixed(&shape), 8);
         model.expiry_bytes =
@@ -92,6 +100,8 @@ static struct capacity_model make_model(struct goblin *store,
     return model;
 }
 
+/* Returns whether a cache keeps keys of `key_bytes` without evicting. They may take only a share of
+ * the memory for keys, after `other_bytes` have been subtracted from it. The rest is for values. */
 static bool fits_in_cache(const struct capacity_model *model, const struct gb_key_memory *keys,
                           uint64_t key_bytes, uint64_t other_bytes)
 {

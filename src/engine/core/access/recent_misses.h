@@ -30,6 +30,8 @@ struct gb_recent_misses {
     uint64_t mask;           /* the number of slots, a power of two, minus 1 */
 };
 
+/* Returns whether the key with this hash has recently missed. The low bits of the hash choose the
+ * slot, and the top 16 bits are stored in it. */
 static inline bool gb_recent_misses_has(const struct gb_recent_misses *misses, uint64_t hash)
 {
     return misses->slots == NULL ||

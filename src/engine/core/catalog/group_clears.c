@@ -1,11 +1,15 @@
 /*
- * The part of clearing a group of keys (goblin_group_clear) that happens in RAM.
+ * The part of clearing a group of keys (goblin_group_clear) that happens in RAM. A *group* is one
+ * of a store's 16 key spaces, such as a Redis database, and a key's prefix selects it.
  *
- * A clear does not visit the group's objects. It *publishes* a sequence number, and from then on
- * every object of the group that was written before that number is a *leftover*, which lookups
- * treat as absent. The *sweep* later removes the leftovers from the index in short slices, in the
- * background or for a write that lacks memory. group_clears.h has the full method and its
- * invariants.
+ * Every write gets a rising *sequence* number. A clear does not visit the group's objects. It
+ * *publishes* a sequence number of its own, and from then on every object of the group with a lower
+ * number is a *leftover*, which lookups treat as absent. For example, after a clear at 100, an
+ * object written at 90 is a leftover, and one written at 101 is not.
+ *
+ * The *sweep* later removes the leftovers from the *catalog*, the store's index of objects in RAM.
+ * It is a walk that continues in short *slices*, in the background or for a write that lacks
+ * memory, until no leftover remains. group_clears.h has the full method and its invariants.
  */
 #include "engine/core/catalog/group_clears.h"
 
@@ -14,8 +18,8 @@
 
 /* The steps of the walk over the catalog that one slice of the sweep takes at most. */
 #define SLICE_STEPS        512u
-/* A write removes only this many leftovers, because each removal from the packed index may rewrite
- * several leaves of its tree. */
+/* A write removes only this many leftovers, because each removal may rewrite several leaves if the
+ * catalog is a tree (the *packed index*). */
 #define WRITE_REMOVALS_MAX 32u
 
 void gb_group_clears_init(struct gb_group_clears *clears)
@@ -30,9 +34,10 @@ void gb_group_clears_fini(struct gb_group_clears *clears)
     (void)pthread_mutex_destroy(&clears->sweep_lock);
 }
 
-/* Only the packed index is walked in key order, which keeps a group's keys together. Group 0 also
- * has all keys without a group's prefix. Most of those sort before the prefix, so its sweep begins
- * at the empty key. */
+/* Moves the sweep to the group's first key, unless an earlier sweep is unfinished. Only the packed
+ * index is walked in key order, which keeps a group's keys together. Group 0 also has all keys
+ * without a group's prefix. Most of those sort before the prefix, so its sweep begins at the empty
+ * key. */
 void gb_group_clears_aim_sweep(struct goblin *store, unsigned group)
 {
     struct gb_group_clears *clears = &store->group_clears;
@@ -47,6 +52,8 @@ void gb_group_clears_aim_sweep(struct goblin *store, unsigned group)
     (void)pthread_mutex_unlock(&clears->sweep_lock);
 }
 
+/* Turns all objects of the group into leftovers. The caller has kept all writers out since it drew
+ * `sequence`. */
 void gb_group_clears_publish(struct goblin *store, unsigned group, uint64_t sequence)
 {
     struct gb_cleared *cleared = &store->cleared;
@@ -70,7 +77,8 @@ static void keep_object(void *arg, struct gb_locked *locked, struct gb_item *ite
     (void)item;
 }
 
-/* Takes one slice of the sweep, which ends early once it has removed `removals_max` leftovers. */
+/* Takes one slice of the sweep, which ends early once it has removed `removals_max` leftovers.
+ * Returns false if there was no leftover. */
 static bool sweep_slice(struct goblin *store, uint64_t removals_max)
 {
     struct gb_group_clears *clears = &store->group_clears;
@@ -84,7 +92,7 @@ static bool sweep_slice(struct goblin *store, uint64_t removals_max)
         (void)gb_catalog_step(store, &clears->cursor, keep_object, NULL);
     }
     (void)pthread_mutex_unlock(&clears->sweep_lock);
-    gb_store_wake(store, GB_MAINTENANCE); /* start the next tick without a pause */
+    gb_store_wake(store, GB_MAINTENANCE); /* so that the next slice follows at once */
     return true;
 }
 

@@ -1,6 +1,7 @@
 /*
- * Deletes all objects of one *group* of keys (<goblin/groups.h>) without visiting them (ADR 59).
- * This implements goblin_group_clear, and so the FLUSHDB of Redis.
+ * Deletes all objects of one *group* of keys without visiting them (ADR 59). A group is one of a
+ * store's 16 key spaces (<goblin/groups.h>), such as a Redis database. This implements
+ * goblin_group_clear, and so the FLUSHDB of Redis.
  *
  * Terms: The *catalog* is the store's index of objects in RAM (catalog.h). Every record that is
  * written gets a rising *sequence* number. A *lane* is one of the logs to which writers append, and

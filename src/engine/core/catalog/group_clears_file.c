@@ -1,15 +1,21 @@
 /*
  * Reads and writes the file CLEARS, which makes the clear of a group of keys (goblin_group_clear)
- * survive a restart. For each group, the file holds the sequence number of its last clear, and the
- * group's objects with a lower number count as deleted (group_clears.h). Recovery loads the file,
- * and every clear saves it.
+ * survive a restart. A *group* is one of a store's 16 key spaces, such as a Redis database.
  *
- * Each drive has the file, and each file holds two *copies* of the same block. Loading takes the
- * highest number for each group from all valid copies. Saving overwrites the copies in place, the
- * older one first, and syncs after each. So only a store's first clear needs free space.
+ * Every write gets a rising *sequence* number. For each group, the file holds the number of its
+ * last clear, and the group's objects with a lower number count as deleted (group_clears.h). A
+ * clear is *published* once lookups in RAM apply that number. Recovery loads the file, and every
+ * clear saves it. While a published clear may not be durable, the file is *behind*, and must be
+ * saved again.
+ *
+ * Each *drive*, one of the store's directories, has the file, and each file holds two *copies* of
+ * the same block. Loading takes the highest number for each group from all valid copies. Saving
+ * overwrites the copies in place, the older one first, and syncs after each. So only a store's
+ * first clear needs free space.
  *
  * Invariants: While one copy is written, the other is durable and at least as recent as the one
- * that is being replaced. A crash thus loses no earlier clear.
+ * that is being replaced. A crash thus loses no earlier clear. For example, if a crash has left the
+ * copies at 100 and 200, the next save overwrites the 100 first, so a torn write still leaves 200.
  */
 #include <string.h>
 
@@ -58,6 +64,8 @@ static int read_copies(struct goblin *store, const struct gb_drive *drive, struc
 
 /* ---- loading --------------------------------------------------------------------------------- */
 
+/* Reads the copies of one drive. They stay absent if the drive has no file. Returns 0 or an
+ * error. */
 static int read_drive(struct goblin *store, const struct gb_drive *drive,
                       struct clears_copy copies[2])
 {
@@ -118,6 +126,7 @@ int gb_group_clears_load(struct goblin *store, struct goblin_error *error)
 
 /* ---- saving ---------------------------------------------------------------------------------- */
 
+/* Returns whether `copy` has a later clear of any group than `other`, or is the only valid one. */
 static bool is_more_recent(const struct clears_copy *copy, const struct clears_copy *other)
 {
     bool is_ahead = copy->state == COPY_VALID && other->state != COPY_VALID;
@@ -164,6 +173,8 @@ static int write_drive(struct goblin *store, const struct gb_drive *drive,
     return io->ops->sync_dir(io, drive->dir);
 }
 
+/* Saves the published clears on all drives, and also a new clear of `group` unless `sequence` is 0.
+ * One drive suffices for success, because loading merges them all. */
 int gb_group_clears_save_locked(struct goblin *store, unsigned group, uint64_t sequence)
 {
     GB_ASSERT_LOCKED(&store->group_clears.lock);

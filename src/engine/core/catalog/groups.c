@@ -1,4 +1,21 @@
-/* Counts the objects of each group of keys: see <goblin/groups.h>. */
+/*
+ * Counts the objects in each *group*, one of the 16 key spaces of a store, such as a Redis database
+ * (<goblin/groups.h>). A key that begins with GOBLIN_GROUP_PREFIX and a byte below 16 is in the
+ * group of that number, and other keys are in group 0.
+ *
+ * The index reports each object that it adds or removes, in the form of an *item*: the object's
+ * header and key in RAM. So reading a count, or resetting it when a group is cleared, needs no walk
+ * over the objects.
+ *
+ * A large Redis collection is stored as one object under the user's key and several hidden *parts*
+ * (base/parts.h). The keys of parts have the prefix and a higher byte. The public count includes
+ * them in group 0, but a clear must delete them with the group of their collection. So there are 32
+ * counters: number g is for the ordinary objects of group g, and 16 + g for the parts of its
+ * collections.
+ *
+ * The sizes of the parts are tracked too. A collection frees disk space only by being rewritten, so
+ * a full store keeps enough space free to rewrite its largest part (log/lane_reserve.c).
+ */
 #include "engine/core/catalog/groups.h"
 
 #include <string.h>
@@ -7,7 +24,8 @@
 #include "base/parts.h"
 #include "engine/core/store.h"
 
-/* Returns a position in gb_groups.of. */
+/* Returns the number of the key's counter in gb_groups.of: its group, or for a part GOBLIN_GROUPS
+ * plus the group of its collection. */
 static unsigned group_of(struct goblin_slice key)
 {
     const unsigned char *bytes = key.data;
@@ -31,17 +49,21 @@ void gb_groups_add(struct gb_groups *groups, const struct gb_item *item, int obj
     }
 }
 
-/* A restored value has its parts within it, until its first change. */
+/* Returns whether the item is a large collection in *joined* form: one object with the bytes of all
+ * its parts, as a backup restores it. It stays so until its first change, and counts as one large
+ * part. It has the marks of a collection, but no flags. */
 static bool is_joined(const struct gb_item *item)
 {
     if (gb_item_size(item) <= 2 * GB_MIB) {
-        return false; /* any reserve holds that */
+        return false; /* the disk space that is kept free suffices anyway */
     }
     struct goblin_info info;
     gb_item_describe(item, &info);
     return (info.marks & GB_PARTS_MARKS) != 0 && info.flags == 0;
 }
 
+/* If the item is a part, adds its size, multiplied by `sign`, to its size class. Class i has the
+ * sizes from 2^i to just below 2^(i + 1). */
 void gb_groups_weigh_part(struct gb_groups *groups, const struct gb_item *item, int sign)
 {
     if (group_of(gb_item_key_slice(item)) >= GOBLIN_GROUPS || is_joined(item)) {
@@ -51,6 +73,8 @@ void gb_groups_weigh_part(struct gb_groups *groups, const struct gb_item *item, 
     }
 }
 
+/* The largest part is no larger than the upper end of the highest class in use, nor than all parts
+ * together. For parts of 5 and 1 MiB, that gives the smaller of 8 and 6 MiB. */
 uint64_t gb_groups_largest_part_bound(const struct gb_groups *groups)
 {
     uint64_t total = 0;
@@ -84,6 +108,8 @@ uint64_t gb_groups_count_without_expiry(const struct gb_groups *groups)
     return count > 0 ? (uint64_t)count : 0;
 }
 
+/* Returns whether the key's group has been cleared after the write with this sequence number. Such
+ * numbers rise with every write and clear. */
 bool gb_cleared_group_since(const struct gb_cleared *cleared, struct goblin_slice key,
                             uint64_t sequence)
 {

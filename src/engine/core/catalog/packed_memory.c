@@ -1,5 +1,10 @@
 /*
- * Keeps the tree of the packed index within the memory budget.
+ * Keeps the tree of the *packed index* within a store's memory budget.
+ *
+ * Terms: That index is a tree whose leaves have an *entry* for every object: its compressed key,
+ * and a *stub* with its location and attributes. Cached values are in *items* in the *arena*, which
+ * gets the memory that nothing else uses; a hash table finds them. Buffers are *charged* to the
+ * budget, and *uncharged* memory is the rest. The store is *serving* once its recovery has ended.
  *
  * Problem: The tree holds the only copy of most keys, so it can be neither dropped nor left half
  * changed when memory runs out. It takes its memory from the arena, which needs some to work at
@@ -7,16 +12,23 @@
  *
  * Method: Writers ask for memory before they change anything; the changes themselves cannot fail.
  * The tree may grow up to its *limit*, which leaves the arena and the hash table an eighth of the
- * memory. The arena gives that memory up in *grants*, a little ahead of the growth. Near the limit,
- * the maintenance thread runs a *compaction*, which packs the leaves more densely, in key order and
- * in short steps. A cache also evicts from the log before that gains too little (key_limit.h).
+ * memory. The arena gives that memory up a little ahead of the growth, and the amount that it has
+ * given up is the *grant*. Within a *margin* of 1/32 below the limit, a background thread runs a
+ * *compaction*, which packs the leaves more densely, in key order and in short *steps*. A cache
+ * also evicts objects, before compactions gain too little (key_limit.h).
  *
  * A writer that finds the tree at its limit takes a few steps of the compaction, in proportion to
  * its bytes, and may then pass the limit by an *overdraft* of 1/64. That is far more than writers
  * add during one compaction. Half of the overdraft also lets new keys replace deleted ones whose
  * space is too scattered to be worth a compaction. A compaction begins when that half is used up.
+ * For example, with a limit of 640 MiB, compactions may begin at 620 MiB, and new keys are refused
+ * at 650 MiB at the latest, unless the store can evict.
  *
- * Invariants: The compaction's lock comes after the lanes.
+ * With the option `shrink_reserve`, new keys also leave an *expiry reserve*, so that every stub can
+ * grow by an expiry later.
+ *
+ * Invariants: The compaction's lock is taken after the locks of the *lanes*, the logs to which
+ * writers append.
  */
 #include <errno.h>
 
@@ -28,9 +40,9 @@
 #define BYTES_PER_STEP   256u /* a caller takes one step for this many bytes that it needs */
 #define CALLER_STEPS_MIN 2u
 #define KEY_STEPS_MAX    8u /* longer keys have larger leaves, so a step covers more bytes */
-#define GRANT_BYTES      (128 * GB_KIB)
-#define GROWTH_SHARE     512u
-#define SPARSE_FILL      12u /* sixteenths */
+#define GRANT_BYTES      (128 * GB_KIB) /* the grant stays at least this far ahead of the tree */
+#define GROWTH_SHARE     512u /* a compaction that has added 1/512 to the tree uses SPARSE_FILL */
+#define SPARSE_FILL      12u  /* sixteenths of a leaf */
 #define USUAL_STUB_BYTES 32u
 #define NODE_OVERHEAD    1.04 /* for headers and inner nodes */
 #define LEAF_BYTES       1024u
@@ -72,7 +84,9 @@ static uint64_t uncharged_bytes(const struct goblin *store)
     return store->budget.total - gb_min(gb_budget_charged_bytes(store), store->budget.total);
 }
 
-/* Items with extents stay in the arena, and the clock hand needs slack to move them. */
+/* Returns the memory for the items of streamed values. They cannot leave the arena, because they
+ * list the value's *extents*, its pieces on disk. The result includes the slack that the arena
+ * needs to move them. */
 static uint64_t extent_items_bytes(const struct goblin *store)
 {
     return gb_memory_plan_with_extents_slack(gb_catalog_fixed_arena_bytes(store));
@@ -92,7 +106,8 @@ static uint64_t recovery_limit(const struct goblin *store)
                        (uint64_t)RECOVERY_BLOCKS * store->arena.block_bytes);
 }
 
-/* Returns the limit of the tree after recovery, if the accounts leave `uncharged`. */
+/* Returns the limit of the tree after recovery, if `uncharged` bytes of the budget are not
+ * charged. */
 static uint64_t serving_limit(const struct goblin *store, uint64_t uncharged)
 {
     const struct gb_key_memory keys = {.table_bytes = gb_index_bytes(store->index),
@@ -101,6 +116,8 @@ static uint64_t serving_limit(const struct goblin *store, uint64_t uncharged)
                                      gb_budget_remaining_bytes(store));
 }
 
+/* Returns whether `memory_bytes` holds the tree, the hash table and the least that the arena
+ * needs. */
 bool gb_packed_keys_fit(const struct goblin *store, uint64_t memory_bytes)
 {
     return gb_keymap_bytes(store->packed->tree) <
@@ -134,8 +151,9 @@ static uint64_t tree_size(const struct goblin *store)
                   bytes - gb_memory_share(GB_MEMORY_TREE_MARGIN, bytes));
 }
 
-/* Longer entries may fit the leaves worse, so that each takes another unit. With long keys, that
- * outweighs the expiries themselves. */
+/* Returns the expiry reserve for a tree of `tree_bytes`. Leaves are allocated in units of a fixed
+ * size, and longer entries may fit them worse, so that each leaf takes another unit. With long
+ * keys, that outweighs the expiries themselves. */
 uint64_t gb_packed_expiry_reserve_bytes(const struct goblin *store, uint64_t tree_bytes)
 {
     uint64_t expiries = gb_catalog_expiry_reserve_bytes(store);
@@ -153,7 +171,7 @@ uint64_t gb_packed_expiry_reserve_bytes(const struct goblin *store, uint64_t tre
     return gb_max(expiries, gb_min(growth, max_growth));
 }
 
-/* Returns the limit for new keys, which with `shrink_reserve` leave memory for first expiries. */
+/* Returns the limit for new keys: the whole limit less the expiry reserve. */
 static uint64_t tree_limit(const struct goblin *store)
 {
     uint64_t limit = whole_limit(store);
@@ -170,7 +188,8 @@ static bool is_near_limit(const struct goblin *store, uint64_t bytes)
     return tree_size(store) + bytes > limit - gb_memory_share(GB_MEMORY_TREE_MARGIN, limit);
 }
 
-/* Below the limit, space that a compaction would free does not count. */
+/* Returns the fraction of the memory for keys that is in use. Below the limit, space that a
+ * compaction would free does not count. */
 double gb_packed_fill(const struct goblin *store)
 {
     uint64_t limit = tree_limit(store);
@@ -183,7 +202,9 @@ double gb_packed_fill(const struct goblin *store)
     return (double)(size + items) / (double)(limit + items);
 }
 
-/* Idle buffers count, or a cache would evict whenever they are allocated again. */
+/* Returns the memory that keys could take, from which a cache derives when to evict. Buffers that
+ * are freed while the store is idle count as allocated, or the cache would evict whenever they are
+ * allocated again. */
 uint64_t gb_packed_key_capacity(const struct goblin *store)
 {
     uint64_t memory_bytes = uncharged_bytes(store);
@@ -308,7 +329,8 @@ static bool compaction_step(struct goblin *store, uint64_t bytes)
     return is_compacting;
 }
 
-/* Returns whether the tree can grow by `bytes` within its limit and `halves` of the overdraft. */
+/* Returns whether the tree can grow by `bytes` within its limit plus 0, 1 or 2 `halves` of the
+ * overdraft. */
 static bool fits_in_limit(const struct goblin *store, uint64_t bytes, unsigned halves)
 {
     uint64_t limit = tree_limit(store);
@@ -321,7 +343,8 @@ bool gb_packed_is_overdrawn(const struct goblin *store)
     return !gb_evict_is_enabled(store) && !fits_in_limit(store, 0, 1);
 }
 
-/* Returns whether the tree, which is at its limit, has lost entries of at least `bytes` there. */
+/* Returns whether the entries now take at least `bytes` less than their peak while the tree was at
+ * its limit. New keys may then replace the deleted ones. */
 static bool has_lost_entries(struct gb_packed *packed, uint64_t bytes)
 {
     uint64_t now = gb_keymap_entry_bytes(packed->tree);
@@ -331,8 +354,8 @@ static bool has_lost_entries(struct gb_packed *packed, uint64_t bytes)
     return now + bytes <= full;
 }
 
-/* Begins to collect the space of lost entries. They count only once, so a compaction that gains
- * nothing is not repeated. */
+/* Begins a compaction, to collect the space of deleted entries. has_lost_entries forgets those
+ * entries, so a compaction that gains nothing is not repeated. */
 static void begin_compaction(struct goblin *store)
 {
     struct gb_packed *packed = store->packed;
@@ -344,10 +367,11 @@ static void begin_compaction(struct goblin *store)
     atomic_store(&packed->full_entry_bytes, 0);
 }
 
-/* Returns whether a writer that has taken its steps may add `bytes` during a compaction. New
- * readers may have put a cache far beyond its limit. Its writers then use the memory that recovery
- * may use. A volatile store may be unable to evict later, so its writers only refill what it has
- * freed. */
+/* Returns whether a writer that has taken its steps may add `bytes` during a compaction. The
+ * buffers of new readers may have lowered the limit of a cache far below the size of its tree. Its
+ * writers then use the memory that recovery may use. A *volatile* store evicts only objects with an
+ * expiry, and may find none later. So beyond the overdraft, its writers only refill memory that an
+ * eviction has freed. */
 static bool may_overdraw(const struct goblin *store, uint64_t bytes)
 {
     if (!gb_evict_is_enabled(store) && !gb_key_limit_may_refill(store, bytes)) {
@@ -396,6 +420,9 @@ static bool compaction_for_writer(struct goblin *store, uint32_t keys, uint64_t 
     return fits_in_limit(store, bytes, 2);
 }
 
+/* Makes memory available for `keys` new keys of `key_bytes` in all, adding a quarter for unused
+ * space in the leaves. Returns 0 or -ENOMEM, or with `nowait` -EAGAIN if it would have to compact
+ * or wait. */
 int gb_packed_ensure_memory(struct goblin *store, uint32_t keys, uint64_t key_bytes, bool nowait)
 {
     /* New keys that fall into full leaves also cause a split each. That memory is granted too, but
@@ -420,6 +447,9 @@ int gb_packed_ensure_memory(struct goblin *store, uint32_t keys, uint64_t key_by
     return extend_grant(store, bytes + split_bytes, nowait);
 }
 
+/* Compacts until the tree fits in the remaining memory plus `change`, so that a buffer of `bytes`
+ * can be allocated. Takes steps in proportion to `bytes`, and returns false if those do not
+ * suffice. */
 bool gb_packed_shrink(struct goblin *store, uint64_t bytes, int64_t change)
 {
     const struct gb_keymap *tree = store->packed->tree;
@@ -479,6 +509,8 @@ void gb_packed_end_recovery(struct goblin *store)
     gb_packed_reset_grant(store);
 }
 
+/* Does the background thread's share of the compaction, and adjusts the grant. That thread calls it
+ * in each pass over its work, a *tick*. */
 void gb_packed_maintain(struct goblin *store)
 {
     unsigned steps = 0;
@@ -493,8 +525,9 @@ void gb_packed_maintain(struct goblin *store)
     adjust_grant(store);
 }
 
-/* Takes the reserve for expiries, and twice the overdraft of new keys. A longer stub splits a full
- * leaf, so compaction gets most of that back. */
+/* Makes memory available for longer stubs of `keys` existing objects, after new keys have been
+ * refused. Returns 0 or -ENOMEM. Such a change may use the expiry reserve, and twice the overdraft
+ * of new keys. A longer stub splits a full leaf, so compaction gets most of that memory back. */
 int gb_packed_overdraw(struct goblin *store, uint32_t keys)
 {
     uint64_t bytes = (uint64_t)keys * USUAL_STUB_BYTES;

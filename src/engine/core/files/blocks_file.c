@@ -1,16 +1,22 @@
 /*
- * Opens, maps and writes the file BLOCKS. With the option `kill_safe`, the store copies its write
- * buffers into that file, where the page cache keeps them if the process is killed. The copies go
- * through a shared mapping if that is safe and the memory budget allows it, and through system
- * calls otherwise. A failure is logged once, and changes then wait for the drive instead.
- * blocks_file.h describes the calls.
+ * Opens, maps and writes the file BLOCKS, which lets buffered writes survive a kill of the process
+ * (the option `kill_safe`).
+ *
+ * A store appends records to several logs, its *lanes*, and each lane collects them in buffers
+ * before it writes them to the drive. The file holds a copy of each buffer, its *shadow block*,
+ * which the kernel's page cache keeps when the process dies. So a change can be acknowledged as
+ * soon as it is copied.
+ *
+ * The copies go through a shared mapping if that is safe and the store's memory budget allows it,
+ * and through system calls otherwise. A failure is logged once, and changes then wait for the drive
+ * instead. blocks_file.h describes the calls.
  */
 #include "engine/core/files/blocks_file.h"
 
 #include "engine/core/memory/budget.h"
 #include "engine/disk/drive_files.h"
 
-#define PADDED_BYTES_MAX (4 * GB_BLOCK)
+#define PADDED_BYTES_MAX (4 * GB_BLOCK) /* GB_BLOCK is a page of 4 KiB */
 
 static void warn_once(struct goblin *store, int error)
 {
@@ -22,9 +28,10 @@ static void warn_once(struct goblin *store, int error)
     }
 }
 
-/* Maps the file, unless the store's present keys need the memory. The mapping is charged to the
- * account for memory that is lent to the program, so that it uses up none of the budget's reserves
- * (memory/budget.c). */
+/* Maps the file, unless the store's present keys need the memory. The budget has *reserves*, memory
+ * that is set aside for the buffers that a full store needs (memory/budget.c). The mapping must not
+ * use those up, so it is charged like memory that is lent to the program. gb_store_rebudget then
+ * adjusts the memory for cached values. */
 static void map_if_keys_fit(struct goblin *store, uint64_t len)
 {
     struct gb_blocks_file *blocks = &store->pending.blocks;
@@ -47,6 +54,7 @@ uint64_t gb_blocks_file_bytes(const struct goblin *store)
 void gb_blocks_file_open(struct goblin *store)
 {
     struct gb_blocks_file *blocks = &store->pending.blocks;
+    /* The file has records that recovery could not write to the log. The next open needs them. */
     if (blocks->is_retained) {
         return;
     }
@@ -79,6 +87,8 @@ bool gb_blocks_file_write(struct goblin *store, uint64_t position, const void *d
     return rc == 0;
 }
 
+/* Writes bytes at the end of a shadow block, and may overwrite the rest of their last page. Returns
+ * whether it has succeeded. */
 bool gb_blocks_file_append(struct goblin *store, uint64_t position, const void *data, size_t len)
 {
     const uint64_t end = position + len;
@@ -100,6 +110,8 @@ bool gb_blocks_file_append(struct goblin *store, uint64_t position, const void *
     return gb_blocks_file_write(store, from, padded, last_page + GB_BLOCK - from);
 }
 
+/* Holds the locks of all lanes, because each lane writes through the mapping under its own lock.
+ * Returns false if the file was not mapped. */
 bool gb_blocks_file_unmap(struct goblin *store)
 {
     struct gb_mapping *mapping = &store->pending.blocks.mapping;

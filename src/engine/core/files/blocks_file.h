@@ -21,15 +21,16 @@ struct goblin;
 struct gb_blocks_file {
     struct gb_file *file;      /* NULL: the store keeps no shadow blocks */
     struct gb_mapping mapping; /* changes only under `shadows.lock` of all lanes */
-    int read_error;            /* of a bad block that the open has skipped; 0: none */
+    int read_error;            /* of an unreadable part that the open has skipped; 0: none */
     bool has_old_shadows;      /* the open has found shadow blocks of an earlier run */
     bool is_retained;    /* the open could not write its records to the log; it must not change */
     _Atomic bool warned; /* a failure has been logged */
-    /* The numbers of the first and the last ordered change of this run that a kill cannot lose
+    /* An *ordered change* survives a crash only together with the one before it. These are the
+     * numbers of the first and the last such change since the open that a kill cannot lose
      * (log/saved_order.h). They change under `shadows.lock` of the first lane. */
     uint64_t first_saved;
     _Atomic uint64_t last_saved;
-    bool has_range; /* the file has `first_saved` */
+    bool has_range; /* `first_saved` has been written to the file */
     /* The same range of an earlier run that was killed since the system started; otherwise
      * empty. */
     uint64_t old_first_saved;
@@ -39,8 +40,8 @@ struct gb_blocks_file {
 /* Returns the size of the file, or 0 without `kill_safe`. */
 uint64_t gb_blocks_file_bytes(const struct goblin *store);
 
-/* Creates or opens the file, after gb_budget_reserve. A failure is logged, and leaves `file`
- * NULL. */
+/* Creates or opens the file, once the memory budget is set up (gb_budget_reserve). A failure is
+ * logged, and leaves `file` NULL. */
 void gb_blocks_file_open(struct goblin *store);
 void gb_blocks_file_close(struct gb_blocks_file *blocks);
 

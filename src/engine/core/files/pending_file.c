@@ -1,4 +1,21 @@
-/* Writes entries of the file PENDING, and raises the watermarks that are stored there. */
+/*
+ * Writes the file PENDING, which shows the open after a kill which objects it must drop, so that no
+ * key returns to an older value. The file is an array of 16-byte *entries*, each a hash and a
+ * sequence number. The kernel's page cache keeps it when the process dies, so most writes need no
+ * sync.
+ *
+ * A store appends records to several logs, its *lanes*, and every record gets a rising *sequence*
+ * number. There are two main kinds of entry:
+ * - An entry with the hash of a key notes a change that was acknowledged while its record was still
+ *   in a buffer. Recovery drops the key if the log lacks that change.
+ * - A lane's *watermark* covers evictions, most of which write no record. Recovery drops the lane's
+ *   objects up to that sequence number. For example, the object written at 500 may be evicted only
+ *   once the watermark is at least 500; otherwise it would return after a kill.
+ *
+ * A lane also has a *replay watermark*, which hides only records of the log, and not the objects of
+ * a *checkpoint*, a saved copy of the index. Special hashes identify both kinds of watermark
+ * (format/format_pending.h). pending_file.h describes the calls.
+ */
 #include "engine/core/files/pending_file.h"
 
 #include <endian.h>
@@ -29,8 +46,9 @@ void gb_pending_file_warn(struct goblin *store, int error)
     }
 }
 
-/* The hash is stored first: if the process is killed between the two stores,
- * the new hash with the old sequence number can only drop the key that is being changed. */
+/* The hash is stored before the sequence number. If the process is killed between the two stores,
+ * the entry has the new hash with the old number. At worst, recovery then drops the key that was
+ * being changed. In the other order, it could drop the unrelated key of the old entry. */
 int gb_pending_file_put(struct goblin *store, uint64_t index, uint64_t hash, uint64_t sequence)
 {
     struct gb_pending_list *pending = &store->pending;
@@ -45,6 +63,9 @@ int gb_pending_file_put(struct goblin *store, uint64_t index, uint64_t hash, uin
 
 /* ---- watermarks ------------------------------------------------------------------------------ */
 
+/* Writes a watermark to its entry. The watermarks follow the first GB_PENDING_OVERFLOW_MARKS
+ * entries of the file. For a replay watermark, `lane` is the lane's number plus
+ * GB_PENDING_REPLAY_WATERMARKS. */
 static void put_watermark(struct goblin *store, unsigned lane, uint64_t sequence)
 {
     if (store->pending.file != NULL) {
@@ -54,6 +75,7 @@ static void put_watermark(struct goblin *store, unsigned lane, uint64_t sequence
     }
 }
 
+/* Writes the file first, so that a thread which sees the new watermark in RAM may evict at once. */
 static void raise_locked(struct goblin *store, unsigned lane, uint64_t sequence)
 {
     GB_ASSERT_LOCKED(&store->pending.watermarks.lock);
@@ -74,6 +96,7 @@ void gb_pending_file_raise(struct goblin *store, unsigned lane, uint64_t sequenc
     }
 }
 
+/* Writes and syncs the watermarks that recovery has found or raised. */
 void gb_pending_file_put_watermarks(struct goblin *store)
 {
     /* The file may come from a later state of the store than the log. Limit its watermarks, so that
@@ -106,6 +129,9 @@ void gb_pending_file_sync_watermarks(struct goblin *store)
     }
 }
 
+/* The open file is on the store's first drive. This also makes a lane's watermark durable on
+ * `drive`, so that it still hides the records there if the first drive is lost. Returns 0 or an
+ * error. */
 int gb_pending_file_persist_watermark(struct goblin *store, unsigned drive, unsigned lane)
 {
     const struct gb_io_ops *ops = store->io->ops;

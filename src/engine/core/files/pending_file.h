@@ -1,14 +1,20 @@
 /*
- * Writes the file PENDING (docs/adr/0031). The open after a kill reads this file to make sure that
- * no key returns to an older value. It holds the change list (log/pending.h) and the watermarks.
+ * Writes the file PENDING (docs/adr/0031). The open after a kill of the process reads this file to
+ * make sure that no key returns to an older value. The kernel's page cache keeps it when the
+ * process dies.
  *
- * Each lane has a watermark, which is a sequence number. Most evictions write no record, so
- * recovery would find the object in the log again. Such an object is therefore evicted only after
- * the watermark has reached its sequence number, and an open that replays the log drops all objects
- * up to the watermark.
+ * A store appends records to several logs, its *lanes*, and every record gets a rising *sequence*
+ * number. The file is an array of *entries*, each a hash and a sequence number, and has two uses:
+ * - The *change list* (log/pending.h) has a *ring* of entries for each lane. They name the keys
+ *   whose changes were acknowledged while their records were still in a buffer. Recovery drops such
+ *   a key if the log lacks its change.
+ * - Each lane has a *watermark*, and an open that replays the log drops the lane's objects up to
+ *   that sequence number. Most evictions write no record, so recovery would otherwise find the
+ *   object in the log again. For example, the object written at 500 is evicted only after the
+ *   watermark has reached 500.
  *
- * Blocks: writing an entry may wait for the file system, so it is never done under a bucket lock or
- * the residency lock.
+ * Blocks: writing an entry may wait for the file system, so it is never done under the lock of an
+ * index bucket, or the lock for freeing memory (the residency lock).
  */
 #ifndef GB_ENGINE_PENDING_FILE_H
 #define GB_ENGINE_PENDING_FILE_H
@@ -26,8 +32,8 @@ struct gb_watermarks {
     pthread_mutex_t lock; /* held while a watermark is raised */
     /* Each is stored (release) only after it has been written to the file. */
     _Atomic uint64_t of_lane[GB_LANES_MAX];
-    /* Watermarks that apply to the log, but not to checkpoints (recovery/unwritten.c). Set by the
-     * open. */
+    /* Watermarks that hide records of the log, but not the objects of a checkpoint, a saved copy of
+     * the index (recovery/unwritten.c). Set by the open. */
     uint64_t of_replay[GB_LANES_MAX];
 };
 
@@ -37,7 +43,8 @@ struct gb_pending_list {
     uint32_t ring; /* number of entries in each lane's ring */
     _Atomic bool warned;
     struct gb_watermarks watermarks;
-    struct gb_blocks_file blocks; /* with `kill_safe`, it takes the changes instead of the rings */
+    /* With the option `kill_safe`, this file saves the buffered records, and replaces the rings. */
+    struct gb_blocks_file blocks;
 };
 
 void gb_pending_file_init(struct gb_pending_list *pending);
@@ -58,8 +65,9 @@ void gb_pending_file_put_watermarks(struct goblin *store);
 /* Makes the watermarks survive a power loss, if it can. */
 void gb_pending_file_sync_watermarks(struct goblin *store);
 
-/* Makes a lane's watermark durable in the file of one drive, so that the segments there do not
- * depend on the first drive for it. Returns 0 or an error. Threads: the cleaner. */
+/* The open file is on the store's first drive. This makes a lane's watermark durable on `drive`, so
+ * that the records there do not depend on the first drive for it. Returns 0 or an error. Threads:
+ * the cleaner, which frees disk space in the background. */
 int gb_pending_file_persist_watermark(struct goblin *store, unsigned drive, unsigned lane);
 
 #endif

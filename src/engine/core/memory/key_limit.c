@@ -1,10 +1,17 @@
 /*
  * Computes how much memory the keys of a cache may take, and holds writers back when the keys
- * exceed that limit.
+ * exceed that limit. Every key is in RAM, so with small values the memory is full long before the
+ * disk is. The limit is a share of the memory that could hold keys; the rest is for values.
  *
  * Writers do not evict. They wake the *cleaner*, a background thread that evicts many objects in
- * one *step*, and if the keys are well above the limit they wait for its next step. The cleaner
- * asks here whether a step is needed, and reports each outcome. key_limit.h has the full method.
+ * one *step*, and if the keys are more than 1/16 above the limit they wait for its next step. After
+ * each step, writers may *refill* half of the memory that it freed, even above the limit. For
+ * example, with a limit of 160 MiB writers wait from 170 MiB. If a step reduces the keys from 200
+ * to 190 MiB, they may write again up to 195 MiB.
+ *
+ * The limit is *dormant* after an open, and nothing is evicted until a write or a request for
+ * buffers meets it. It is then *active*, or *stalled* after a step that made no progress; writers
+ * then no longer wait at the limit. key_limit.h has the full method.
  */
 #include "engine/core/memory/key_limit.h"
 
@@ -26,15 +33,14 @@ void gb_key_limit_fini(struct gb_key_limit *limit)
 
 /* Returns the limit in bytes. Short-lived buffers, such as those of scans, should displace values
  * from RAM and not cause evictions, so their memory still counts as available to keys. That holds
- * only up to a share, because the clock hand, which frees the memory of values, needs some
- * slack. */
+ * only up to a share, because freeing the memory of values needs some spare memory itself. */
 static uint64_t compute_limit(const struct goblin *store)
 {
     uint64_t capacity = gb_catalog_key_capacity(store);
     capacity +=
         gb_min(gb_budget_passing_bytes(store), gb_memory_share(GB_MEMORY_CACHE_PASSING, capacity));
-    /* A volatile store cannot evict keys without an expiry. Those keep their memory, and the
-     * cache's share applies only to the rest. */
+    /* A store in volatile mode evicts only keys with an expiry. The others keep their memory, and
+     * the cache's share applies only to the rest. */
     uint64_t unevictable_bytes = 0;
     if (store->options.mode == GOBLIN_MODE_VOLATILE) {
         unevictable_bytes = gb_min(capacity, (uint64_t)((double)gb_catalog_key_bytes(store) *
@@ -83,8 +89,10 @@ static void activate(struct gb_key_limit *limit)
 }
 
 /* Returns whether evictions should pause because the daily limit on the drive's writes is nearly
- * used up. A step could then not reinsert the objects that are being read. New values stay in RAM
- * only at such a time, and so add no keys. Steps resume before puts may write again. */
+ * used up. A step could then not write the popular objects to the log again, and would lose them.
+ * At such a time new values are not written to disk, and so their keys do not count against the
+ * limit. Steps resume at half of `kept_for_moves`, the bytes that must be left before puts may
+ * write again. */
 static bool is_paused(const struct goblin *store)
 {
     const struct gb_admission *admission = &store->admission;
@@ -92,6 +100,8 @@ static bool is_paused(const struct goblin *store)
            atomic_load(&admission->left) < atomic_load(&admission->kept_for_moves) / 2;
 }
 
+/* Checks a write that adds `bytes` of keys. `result` is the outcome of the index's own check for
+ * memory. Returns `result`, or GB_MUST_EVICT if the writer should wait for a step and try again. */
 int gb_key_limit_admit(struct goblin *store, int result, uint64_t bytes)
 {
     struct gb_key_limit *limit = &store->evictions.key_limit;
@@ -124,6 +134,8 @@ bool gb_key_limit_may_refill(const struct goblin *store, uint64_t bytes)
            gb_catalog_key_bytes(store) + bytes <= atomic_load(&limit->refill_bytes);
 }
 
+/* Waits for the next step, or takes one itself if no cleaner runs. Returns whether the step has
+ * made progress. */
 bool gb_key_limit_await(struct goblin *store)
 {
     struct gb_key_limit *limit = &store->evictions.key_limit;
@@ -149,6 +161,8 @@ bool gb_key_limit_await(struct goblin *store)
     return made_progress;
 }
 
+/* Returns whether the cleaner should take a step. Before objects are evicted, this drops the
+ * optional sorted copy of the keys (`ordered`) if that does not fit within the limit. */
 bool gb_key_limit_needs_step(struct goblin *store)
 {
     struct gb_key_limit *limit = &store->evictions.key_limit;

@@ -4,9 +4,10 @@
  * too.
  *
  * Problem: Every key is in RAM, so with small values the keys fill the memory long before the disk
- * is full. A writer cannot simply drop some. Only the *cleaner*, the background thread that frees
- * disk space, can evict without putting other objects at risk (gc/evict_keys.h), and that takes a
- * sync. It evicts many objects at a time, in one *step*.
+ * is full. A writer cannot simply drop some, because their records stay in the log, where recovery
+ * would find them again. Only the *cleaner*, the background thread that frees disk space, can evict
+ * without putting other objects at risk (gc/evict_keys.h), and that takes a sync. It evicts many
+ * objects at a time, in one *step*.
  *
  * Method: Keys may take a share of the memory that could hold them. The rest is for values, and
  * lets writers continue while the cleaner works.
@@ -16,6 +17,9 @@
  *   reader or of a streamed write that do not fit.
  * - After each step, writers may *refill* half of the memory that it freed, even above the limit.
  *   So while the keys are far above their limit, writers slow down but do not stop.
+ *
+ * For example, with a limit of 160 MiB writers wait from 170 MiB. If a step reduces the keys from
+ * 200 to 190 MiB, they may write again up to 195 MiB.
  *
  * Invariants: Nothing is evicted until a write or a request for buffers has met the limit, so a
  * cache keeps all objects that it was opened with. No caller waits while it holds a lock, or for

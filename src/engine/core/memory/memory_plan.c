@@ -1,11 +1,21 @@
 /*
- * Computes how a store divides its memory limit among tables, buffers and keys, and decides whether
- * a given set of keys fits.
+ * Computes the *memory plan*: how a store divides its memory limit. It also decides whether a given
+ * set of keys fits. The limit is divided into:
+ * - *tables*, the structures that stay allocated while the store is open;
+ * - *shadow blocks*, the copies of the write buffers that survive a kill of the process;
+ * - *reserves* for the buffers that even a full store needs in order to read and write;
+ * - *working blocks*, the minimum size of the *arena*. The arena is the memory, in equal blocks,
+ *   that holds *items*: the headers, keys and cached bytes of objects;
+ * - the keys. The *hashed* index has an item and a slot in a hash table for each, and the *packed*
+ *   index keeps them in a tree.
+ *
+ * Cached values use whatever the others leave unused. Most sizes are a fraction of the limit, which
+ * gb_memory_share looks up in a table, kept between a minimum and a maximum.
  *
  * Every function here is pure, so the same code serves an open store and predicts one that does not
  * exist yet, as a resize and goblin_capacity must. The first section sizes each component, the
- * second adds them up, and the third has the rules for keys. memory_plan.h defines the terms and
- * describes the method.
+ * second adds them up, and the third has the rules for keys. memory_plan.h describes the fields and
+ * the calls.
  */
 #include "engine/core/memory/memory_plan.h"
 
@@ -20,13 +30,13 @@
 
 /* Shadow blocks beyond two for each lane take at most 1/64 of a drive. */
 #define SHADOWS_PER_DRIVE 64u
-#define SUMMARY_PIECES    512u /* a SUMMARY record takes 1/512 of a segment file */
+#define SUMMARY_PIECES    512u /* a record that lists other records takes 1/512 of a log file */
 #define PIECE_MIN_BYTES   (64 * GB_KIB)
 #define SMALLEST_RECORD   (GB_RECORD_HEADER + 8u)
-#define DEFERRED_MAX      4096u
-#define COPY_MIN_BYTES    (256 * GB_KIB)
-#define ADMISSION_BYTES   (64 * GB_KIB)
-#define RECENT_MISSES_MAX (1u << 20) /* 20 s of 50,000 misses a second */
+#define DEFERRED_MAX      4096u /* entries of the change list that a lane may queue in RAM */
+#define COPY_MIN_BYTES    (256 * GB_KIB) /* of the buffer in which the cleaner moves a value */
+#define ADMISSION_BYTES   (64 * GB_KIB)  /* each of two queues for values that are not on disk */
+#define RECENT_MISSES_MAX (1u << 20)     /* 20 s of 50,000 misses a second */
 #define CACHE_SAMPLE_KEYS 8192u
 #define STORE_SAMPLE_KEYS 512u /* store mode predicts no hit ratio, and needs its memory */
 /* Options can make a default reader huge, so its reserve is capped: at its share of the memory, or
@@ -59,8 +69,9 @@ static uint64_t clamp(uint64_t value, uint64_t min, uint64_t max)
 
 /* ---- the sizes of the components ------------------------------------------------------------- */
 
-/* Sizes the write blocks, in which each lane (one of the logs to which writers append) collects
- * records, and their shadow blocks in the file BLOCKS. */
+/* Sizes the *write blocks*, the buffers in which each *lane* (one of the logs to which writers
+ * append) collects records, and their shadow blocks in the file BLOCKS. Small write blocks share
+ * huge pages, the *slabs*. */
 static void plan_lanes(struct gb_memory_plan *plan, const struct goblin_options *options,
                        unsigned drives)
 {
@@ -100,7 +111,8 @@ static void plan_change_list(struct gb_memory_plan *plan, const struct goblin_op
     }
 }
 
-/* Sizes the tables that observe accesses. A store that a maintenance tool has opened has none. */
+/* Sizes the tables that observe accesses: a sample of the keys, the hottest keys, and recent
+ * misses. A store that a maintenance tool has opened has none. */
 static void plan_samples(struct gb_memory_plan *plan, const struct goblin_options *options)
 {
     if (options->maintenance) {
@@ -134,6 +146,7 @@ static void plan_cleaner(struct gb_memory_plan *plan, const struct goblin_option
 
 /* ---- the division of the limit --------------------------------------------------------------- */
 
+/* Returns the memory of all tables, for a store with this many *segments*, the files of its log. */
 static uint64_t sum_tables(const struct gb_memory_plan *plan, const struct goblin_options *options,
                            uint32_t segments)
 {
@@ -158,7 +171,9 @@ static uint64_t sum_tables(const struct gb_memory_plan *plan, const struct gobli
            plan->recent_misses * sizeof(uint16_t);
 }
 
-/* A default reader that is refused falls back on one buffer, so a small store reserves less. */
+/* Returns the reserve for one *reader*, a thread's handle and buffers for reads. A reader with
+ * default options falls back on one buffer if it is refused more, so a small store reserves
+ * less. */
 static uint64_t read_reserve(uint64_t total_bytes, uint64_t default_reader_bytes)
 {
     uint64_t bytes = gb_max(gb_memory_share(GB_MEMORY_READ_RESERVE, total_bytes), READ_MIN_BYTES);
@@ -202,8 +217,10 @@ bool gb_memory_plan_allows_tables(const struct gb_memory_plan *plan, uint64_t ta
 
 /* ---- the rules for keys ---------------------------------------------------------------------- */
 
-/* The tree has two bounds. It must leave the arena its working blocks apart from the reserves. It
- * must also leave the arena enough for full speed, but that amount may include the unused reserves,
+/* Returns the size to which the packed index's tree may grow. `uncharged_bytes` is the memory that
+ * no table or buffer uses now, and `remaining_bytes` is that amount less the unused reserves. The
+ * tree has two bounds. It must leave the arena its working blocks apart from the reserves. It must
+ * also leave the arena enough for full speed, but that amount may include the unused reserves,
  * because values use them too. */
 uint64_t gb_memory_plan_tree_limit(const struct gb_memory_plan *plan,
                                    const struct gb_key_memory *keys, uint64_t uncharged_bytes,
@@ -223,6 +240,7 @@ uint64_t gb_memory_plan_uncharged_bytes(const struct gb_memory_plan *plan, uint6
                   plan->tables_bytes + plan->shadows_bytes + plan->reserves.lanes + read_bytes);
 }
 
+/* Returns the memory for keys while all lanes write and readers hold `read_bytes`. */
 uint64_t gb_memory_plan_key_limit(const struct gb_memory_plan *plan,
                                   const struct gb_key_memory *keys, uint64_t read_bytes)
 {
@@ -240,6 +258,7 @@ uint64_t gb_memory_plan_key_limit(const struct gb_memory_plan *plan,
     return excess(remaining, plan->working_bytes);
 }
 
+/* Returns whether a store that does not evict would accept a new key in addition to `keys`. */
 bool gb_memory_plan_holds(const struct gb_memory_plan *plan, const struct gb_key_memory *keys,
                           uint64_t read_bytes)
 {

@@ -64,12 +64,12 @@ struct gb_memory_plan {
     uint32_t arena_block_bytes;
     unsigned lane_blocks;           /* the write blocks of each lane */
     unsigned slabs;                 /* the most huge pages that write blocks share (slab.h) */
-    uint32_t summary_piece_bytes;   /* of entries that a lane gathers for one SUMMARY record */
-    uint32_t change_list_entries;   /* of each lane (log/pending.h) */
-    uint32_t deferred_entries;      /* of each lane, for `defer_listing`; a power of two */
+    uint32_t summary_piece_bytes;   /* of one record that lists the other records of a log file */
+    uint32_t change_list_entries;   /* of each lane, for the keys of buffered writes (pending.h) */
+    uint32_t deferred_entries;      /* of those, how many a lane may queue in RAM; a power of two */
     unsigned cleaner_chunks;        /* buffers for the cleaner's read-ahead */
     uint32_t cleaner_copy_bytes;    /* the buffer for a value that the cleaner moves */
-    uint32_t admission_queue_bytes; /* of each of the two queues */
+    uint32_t admission_queue_bytes; /* each of two queues for values that are not on disk */
     uint32_t sample_keys;           /* of access/key_sample.h; a power of two */
     uint32_t hot_keys;              /* counters of access/hot_keys.h */
     uint32_t recent_misses;         /* slots of access/recent_misses.h; a power of two, or 0 */
@@ -78,7 +78,7 @@ struct gb_memory_plan {
     uint64_t tables_bytes; /* all that stays allocated while the store is open */
     uint64_t shadows_bytes;
     struct gb_reserves reserves;
-    uint64_t working_bytes; /* the arena blocks without which the catalog cannot work */
+    uint64_t working_bytes; /* the arena blocks without which the index cannot work */
 
     /* The arena blocks with which the packed index lets all lanes write at full speed. */
     uint64_t busy_bytes;
@@ -103,7 +103,9 @@ struct gb_key_memory {
     uint64_t expiry_bytes; /* with `shrink_reserve`: the growth if every key gets an expiry */
 };
 
-/* Returns `bytes` of the hashed index's items plus the slack that new keys must leave. */
+/* Returns `bytes` of the hashed index's items plus the *slack* that new keys must leave. The arena
+ * frees a block by copying its live items, so without spare memory every overwrite would copy very
+ * many. */
 static inline uint64_t gb_memory_plan_with_slack(uint64_t bytes)
 {
     return bytes + gb_memory_share(GB_MEMORY_GROWING_SLACK, bytes);

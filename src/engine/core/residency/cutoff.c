@@ -1,13 +1,21 @@
 /*
- * Computes a *cutoff*: the limits on the sequence numbers of the objects that a store evicts when
- * it is opened with less memory or resized to less space. An object that has been read has earned
- * *reinsertions*, each of which makes it count as four times younger. cutoff.h gives the reasons.
+ * Chooses the objects that a store evicts when it is opened with less memory or resized to less
+ * space. Every object has the *sequence* number of its last write, and the oldest should go first.
+ * But an object that has been read has earned up to four *reinsertions*, each of which makes it
+ * count as four times younger. The result, the *cutoff*, is the highest sequence to evict for each
+ * number of reinsertions. cutoff.h gives the reasons.
  *
  * Sorting all objects would need memory for each, so this uses a histogram:
- * - A sample of the objects' sequence numbers divides them into *classes* of age.
+ * - A sample of the objects' sequence numbers divides them into *classes* of age. The newest class
+ *   has the age 1, the one before it 2, and so on.
  * - A walk over all objects adds up their *weights*, the gains from evicting them, by class and by
- *   number of reinsertions.
+ *   number of reinsertions. The caller's function `rank` gives both numbers for an object. Its
+ *   function `add_extras` adds weights that `rank` cannot know, such as those of the hidden parts
+ *   of a large value.
  * - The cells of that table are taken, oldest first, until their weight is enough.
+ *
+ * For example, the unread objects of age 30 are evicted before those of age 100 with one
+ * reinsertion, which count as 25.
  */
 #include "engine/core/residency/cutoff.h"
 
@@ -30,6 +38,7 @@ struct gb_cutoff_histogram {
     uint64_t total;
 };
 
+/* Visits a sampled object, and ends a class at its sequence if it may be evicted. */
 static void add_class(void *arg, const struct gb_item *item, double share)
 {
     (void)share;
@@ -40,8 +49,8 @@ static void add_class(void *arg, const struct gb_item *item, double share)
     }
 }
 
-/* Finds the class by binary search. The last class takes all objects that are newer than the
- * sample. */
+/* Adds a weight to its class, which it finds by binary search. The last class takes all objects
+ * that are newer than the sample. */
 void gb_cutoff_add(struct gb_cutoff_histogram *histogram, uint64_t sequence,
                    struct gb_cutoff_rank rank)
 {
@@ -85,6 +94,8 @@ static uint64_t age_of(const struct gb_cutoff_histogram *histogram, unsigned rei
     return (uint64_t)(histogram->count - class) << 2 * (GB_REINSERTIONS_MAX - reinsertions);
 }
 
+/* Raises the cutoff until it covers at least the `wanted` weight, or all objects. Returns the
+ * weight of all objects. */
 uint64_t gb_cutoff_raise(struct gb_cutoff *cutoff, struct goblin *store, gb_cutoff_rank_fn rank,
                          gb_cutoff_extras_fn add_extras, uint64_t wanted)
 {
@@ -97,7 +108,7 @@ uint64_t gb_cutoff_raise(struct gb_cutoff *cutoff, struct goblin *store, gb_cuto
         histogram.is_sampling = false;
     }
     qsort(histogram.ends, histogram.count, sizeof(histogram.ends[0]), gb_compare_u64);
-    histogram.count++;
+    histogram.count++; /* the class of the objects that are newer than the sample */
     gb_catalog_walk(store, add_object, &histogram);
     if (add_extras != NULL) {
         add_extras(&histogram, store, rank);
