@@ -116,8 +116,7 @@ static uint64_t serving_limit(const struct goblin *store, uint64_t uncharged)
                                      gb_budget_remaining_bytes(store));
 }
 
-/* Returns whether `memory_bytes` holds the tree, the hash table and the least that the arena
- * needs. */
+/* Returns whether `memory_bytes` holds the tree, the hash table and an arena of minimum size. */
 bool gb_packed_keys_fit(const struct goblin *store, uint64_t memory_bytes)
 {
     return gb_keymap_bytes(store->packed->tree) <
