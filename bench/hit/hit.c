@@ -1,4 +1,18 @@
-/* The command goblin-bench hit-ratio: its flags, the order of its runs, and its output. */
+/*
+ * The command `goblin-bench hit-ratio`: its flags, the order of its runs, and its output.
+ *
+ * The command replays one *trace*, a list of gets and uploads, through several caches of the same
+ * size. It prints a table with a row for each cache, and can also write it as JSON. The trace is
+ * the user's file or a synthetic *workload*. There are two *comparisons*:
+ * - `full_disk`: the values exceed the disk, so the eviction policy decides the hit ratio. Goblin
+ *   is compared with simulated FIFO, LRU and S3-FIFO caches, and with memcached's disk store,
+ *   extstore.
+ * - `full_memory`, for the workload "small": there are so many small objects that their keys fill
+ *   the memory. Goblin runs once with each of its two indexes, hashed and packed, and is compared
+ *   with memcached and Valkey. Each cache is also killed and restarted, to see how much it keeps.
+ *
+ * The `legend` of each comparison explains its columns. hit.h declares the drivers of the caches.
+ */
 #include "bench/hit/hit.h"
 
 #include "base/bits.h"
@@ -16,7 +30,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* The caches from FIFO to S3_FIFO are in the order of enum gb_hit_policy. */
+/* The rows of the tables. GOBLIN has the index that --index names, and EAGER is extstore set to
+ * write values early. The caches from FIFO to S3_FIFO are in the order of enum gb_hit_policy. */
 enum hit_cache_kind {
     GOBLIN,
     HASHED,
@@ -29,7 +44,10 @@ enum hit_cache_kind {
     EAGER,
     VALKEY
 };
+/* The columns. WRITTEN and WARM_WRITTEN are both device bytes for each byte put, but the second
+ * leaves out the warm-up, the first requests of the trace. */
 enum hit_figure { OBJECTS, HITS, BYTE_HITS, LIVE, WRITTEN, FROM_DRIVE, WARM_WRITTEN, AFTER_KILL };
+/* SYNTHETIC_PERCENT is the default of --percent for a synthetic workload. */
 enum { ROWS_MAX = 6, COLUMNS_MAX = 5, SYNTHETIC_PERCENT = 10 };
 
 static const char *const cache_names[] = {
@@ -95,6 +113,8 @@ static const struct hit_comparison full_memory = {
         "the same disk size. Valkey evicts by LFU, and saves nothing.\n",
 };
 
+/* Returns whether the workload is "small". The option is 0 for "all", and otherwise 1 + the
+ * enum. */
 static bool is_small(const struct gb_hit_options *options)
 {
     return options->workload == 1 + GB_HIT_SMALL;
@@ -236,6 +256,7 @@ static int write_json(const struct gb_hit_options *options, const char *command,
 
 /* ---- measuring ----------------------------------------------------------------------------- */
 
+/* Replays the trace through a real cache, as opposed to a simulated one. */
 static int run_cache(const struct gb_hit_run *run, enum hit_cache_kind which,
                      struct gb_hit_row *row, struct goblin_error *error)
 {
@@ -255,6 +276,9 @@ static int run_cache(const struct gb_hit_run *run, enum hit_cache_kind which,
     }
 }
 
+/* Runs a cache twice in the same directory. The first run replays the whole trace and kills the
+ * cache. The second restarts it and repeats the *sample*, the last gets of the trace. A run without
+ * gets could not be measured, for example because the program is not installed. */
 static int run_with_kill(struct gb_hit_run run, enum hit_cache_kind which, struct gb_hit_row *row,
                          struct goblin_error *error)
 {
@@ -273,6 +297,7 @@ static int run_with_kill(struct gb_hit_run run, enum hit_cache_kind which, struc
     return rc;
 }
 
+/* Measures one cache. A real cache gets a temporary directory, which is removed afterwards. */
 static int measure_row(struct gb_hit_run run, enum hit_cache_kind which, struct gb_hit_row *row,
                        struct goblin_error *error)
 {
@@ -296,6 +321,7 @@ static int measure_row(struct gb_hit_run run, enum hit_cache_kind which, struct 
     return rc < 0 ? rc : removed;
 }
 
+/* Measures each cache of the comparison, and prints its row as soon as that is known. */
 static int measure_trace(const struct gb_hit_options *options, const struct gb_hit_trace *trace,
                          struct hit_table *table, struct goblin_error *error)
 {
@@ -354,6 +380,7 @@ static int measure_workload(const struct gb_hit_options *options, enum gb_hit_wo
     return rc;
 }
 
+/* Measures the selected workloads. "all" means those before GB_HIT_SMALL in the enum. */
 static int measure_all(const struct gb_hit_options *options, const char *command,
                        struct goblin_error *error)
 {
@@ -414,6 +441,8 @@ static const struct gb_option flags[] = {
     {.name = NULL},
 };
 
+/* Returns the exit code: 0, 1 if a measurement has failed, or 2 for wrong flags. gb_flags_parse
+ * returns 1 for --help. */
 int gb_cmd_hit_ratio(int argc, char **argv)
 {
     struct gb_hit_options options = {.scale = 1,

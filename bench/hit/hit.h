@@ -1,6 +1,19 @@
 /*
- * goblin-bench hit-ratio replays the same requests through Goblin, ideal caches, memcached and
- * Valkey. docs/benchmarks/hit-ratio-benchmarks.md describes the method.
+ * Declares what the files of `goblin-bench hit-ratio` share. That command replays the same requests
+ * through Goblin, ideal caches, memcached and Valkey, and compares their hit ratios.
+ * docs/benchmarks/hit-ratio-benchmarks.md describes the method.
+ *
+ * - A *trace* is the list of requests. Each is an upload, or a get that is followed by a put if it
+ *   misses.
+ * - An *ideal* cache is a simulation of one eviction policy, with no overhead for keys or metadata.
+ *   The others are *real* caches.
+ * - A *row* is the result of one cache, and becomes a line of the printed table.
+ * - A trace may begin with a *warm-up*, whose requests are not counted. It may end with a *sample*:
+ *   gets that are sent once before the cache is killed and once after its restart, to show how much
+ *   survives.
+ *
+ * Each cache has a driver, gb_hit_*_run. It passes its functions to the replay as a struct
+ * gb_hit_cache, and fills in a row.
  *
  * Threads: one. Errors: a negative code, which `error` explains where there is more to report.
  */
@@ -14,8 +27,10 @@
 
 #include <goblin/options.h>
 
+/* Begins the `note` of a real cache. Its arguments are left_disk, left_ram and the refused puts. */
 #define GB_HIT_NOTE_FORMAT "%" PRIu64 " evicted for disk, %" PRIu64 " for RAM, %" PRIu64 " refused"
 
+/* The command's flags. The table in hit.c has their help texts. */
 struct gb_hit_options {
     const char *dir;
     const char *json;
@@ -26,10 +41,10 @@ struct gb_hit_options {
     uint64_t size_bytes;
     uint64_t memory_bytes;
     int index;      /* 0: hashed, 1: packed */
-    double percent; /* 0: sizes are not scaled */
+    double percent; /* the store's size in percent of all objects' bytes; 0: not given */
     const char *memcached;
     const char *memcached_options;
-    uint64_t memcached_pause_ms; /* for each MiB put */
+    uint64_t memcached_pause_ms; /* time for it to write to disk, for each MiB put */
     bool no_memcached;
     const char *valkey;
 };
@@ -37,9 +52,11 @@ struct gb_hit_options {
 /* A real cache's own statistics. */
 struct gb_hit_counters {
     uint64_t objects;
-    uint64_t left_disk; /* evicted for lack of disk */
-    uint64_t left_ram;
-    uint64_t drive_hits; /* in a row, these two leave out the warm-up */
+    uint64_t left_disk; /* objects evicted for lack of disk */
+    uint64_t left_ram;  /* objects evicted for lack of RAM */
+    /* The hits that read the drive, and the bytes written to it. In a struct gb_hit_row, both
+     * leave out the warm-up. */
+    uint64_t drive_hits;
     uint64_t written_bytes;
 };
 
@@ -53,11 +70,12 @@ struct gb_hit_row {
     uint64_t hits_before_kill; /* of the trace's sample */
     uint64_t hits_after_kill;
     struct gb_hit_counters counters;
-    double live_share;          /* of the store's size; 0: unknown */
+    double live_share;          /* the mean share of the store in keys and values; 0: unknown */
     double write_amplification; /* device bytes for each byte put; 0: unknown */
     char note[640];
 };
 
+/* The functions through which the replay uses a cache. Each receives `arg`. */
 struct gb_hit_cache {
     /* Returns GOBLIN_OK, GOBLIN_MISS or an error. */
     int (*get)(void *arg, const struct gb_hit_object *object);
@@ -89,8 +107,8 @@ enum gb_hit_part {
 struct gb_hit_run {
     const struct gb_hit_options *options;
     const struct gb_hit_trace *trace;
-    struct gb_payload_window *values;
-    const char *dir; /* a new directory, which the caller removes */
+    struct gb_payload_window *values; /* supplies the bytes of the values */
+    const char *dir;                  /* a new directory, which the caller removes */
     enum gb_hit_part part;
 };
 
@@ -98,17 +116,19 @@ struct gb_hit_run {
 int gb_hit_replay_part(const struct gb_hit_run *run, const struct gb_hit_cache *cache,
                        struct gb_hit_row *row);
 
+/* Measures Goblin's library, as a cache with the given kind of index. */
 int gb_hit_goblin_run(const struct gb_hit_run *run, enum goblin_index index, struct gb_hit_row *row,
                       struct goblin_error *error);
 
+/* How memcached uses extstore, its storage for values on disk. */
 enum gb_hit_extstore {
     GB_HIT_EXTSTORE_OFF,
     GB_HIT_EXTSTORE_LAZY,  /* writes values when RAM is short */
     GB_HIT_EXTSTORE_EAGER, /* writes them as soon as it can */
 };
 
-/* If the program is absent or fails, the row reports that. Valkey needs a trace with TTLs.
- * Errors: -EINTR. */
+/* These start the server and measure it. If the program is absent or fails, the row's note reports
+ * that, and the result is no error. Valkey needs a trace with TTLs. Errors: -EINTR. */
 int gb_hit_memcached_run(const struct gb_hit_run *run, enum gb_hit_extstore extstore,
                          struct gb_hit_row *row);
 int gb_hit_valkey_run(const struct gb_hit_run *run, struct gb_hit_row *row);

@@ -1,4 +1,19 @@
-/* Reads a trace of gets and uploads, and scales its sizes: see hit_trace.h. */
+/*
+ * Reads the *trace* of `goblin-bench hit-ratio`, the list of requests that the benchmark replays
+ * through each cache. A trace is text with one request on each line, as KEY [SIZE [put]]:
+ *
+ *     /logo.png 5120         # a get; after a miss, the benchmark puts 5,120 bytes
+ *     /index.html            # a get of an object with the default size
+ *     "build 7",90000,put    # an upload: a put that no get precedes
+ *
+ * Users export traces from logs and spreadsheets, so the parser accepts spaces, tabs or commas
+ * between fields, quoted fields, a byte order mark, and any kind of line end. A first line such as
+ * "sep=;" declares another separator.
+ *
+ * Each distinct key becomes a numbered *object*, and a request holds only that number. The *corpus*
+ * is the table of the objects, with their sizes and totals. The sizes can be scaled afterwards, so
+ * that the store holds a chosen share of their total. hit_trace.h describes each function.
+ */
 #include "bench/hit/hit_trace.h"
 
 #include "base/bits.h"
@@ -15,6 +30,7 @@
 
 #define BYTE_ORDER_MARK "\xef\xbb\xbf"
 
+/* The positions of the fields in a line, and their number. */
 enum { KEY, SIZE, OPERATION, FIELDS };
 
 void gb_hit_trace_fini(struct gb_hit_trace *trace)
@@ -24,6 +40,7 @@ void gb_hit_trace_fini(struct gb_hit_trace *trace)
     *trace = (struct gb_hit_trace){0};
 }
 
+/* Sets an object's size, and updates the totals of the corpus. */
 static void set_size(struct gb_corpus *corpus, uint64_t object, uint64_t size_bytes)
 {
     corpus->total_bytes += size_bytes - corpus->sizes[object];
@@ -100,8 +117,11 @@ static bool unquote(char **at, const char *separators)
     return strchr(separators, **at) != NULL;
 }
 
+/* The characters that separate fields. By default `all` is space, tab and comma, and each of them
+ * ends a field. After "sep=;" the semicolon replaces the comma and is the only one in `ends`, so a
+ * key may then contain blanks. */
 struct separators {
-    char all[4];      /* the blanks, and then the one that is no blank */
+    char all[4];      /* space, tab, and at index 2 the comma or the declared separator */
     const char *ends; /* those of them that end a field without quotes */
 };
 
@@ -147,6 +167,9 @@ static char find_declared_separator(const char *line)
     return line[4];
 }
 
+/* Adds the request of one line to the trace. A line without fields is ignored. split_line skips
+ * empty fields, so a missing key, as in ",100", is detected before the split. A line such as
+ * "a;100" is refused, because it would otherwise silently count as one key without a size. */
 static int parse_line(struct gb_hit_trace *trace, char *line, const struct separators *by,
                       struct goblin_error *error)
 {
@@ -227,6 +250,9 @@ int gb_hit_trace_load(struct gb_hit_trace *trace, const char *path, struct gobli
     return closed < 0 ? closed : rc;
 }
 
+/* Multiplies all sizes by one factor, so that the store holds `percent` of their total. For
+ * example, 256 MiB and 10 percent make the total 2,560 MiB. Each size is then limited to between 16
+ * bytes and just under a sixteenth of the store. */
 void gb_hit_trace_scale(struct gb_hit_trace *trace, uint64_t store_bytes, double percent)
 {
     struct gb_corpus *corpus = &trace->objects.corpus;

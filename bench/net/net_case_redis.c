@@ -1,4 +1,15 @@
-/* The cases of the Redis protocol: values in RAM beside Valkey, and on the drive beside Kvrocks. */
+/*
+ * The Redis cases of the network benchmark, which starts real servers and measures them under the
+ * same load. A *case* is one such comparison, and a *peer* is one of its servers.
+ * - "redis" compares Goblin with Valkey, on values of 1 KiB that all fit in RAM. It measures gets,
+ *   pipelined gets and sets.
+ * - "redis-1k", "redis-100k" and "redis-4m" compare it with Kvrocks, a Redis server that stores on
+ *   disk. The values total six times the memory, so most gets read the drive. Only gets are
+ *   measured.
+ *
+ * The *fixture* holds a case's servers and objects. With --baseline it also has the *baseline*,
+ * another build of Goblin to compare with.
+ */
 #include "bench/net/net.h"
 
 #include <string.h>
@@ -6,12 +17,15 @@
 #include "base/bits.h"
 #include "bench/util/process.h"
 
+/* The memory that a server is configured with, the limit of its memory cgroup, and the total size
+ * of the values in the two kinds of case. --scale multiplies the last two. */
 #define MEMORY_BYTES (256 * GB_MIB)
 #define CAP_BYTES    (320 * GB_MIB)
 #define IN_RAM_BYTES (50000 * GB_KIB)
 #define DRIVE_BYTES  (1536 * GB_MIB)
 
-/* Releases before 0.5 have no Redis listener, and such a baseline must not end the run. */
+/* Removes the baseline from the fixture if it refuses --redis. Releases before 0.5 have no Redis
+ * listener, and such a baseline must not end the run. */
 static void drop_old_baseline(struct gb_net_fixture *fixture)
 {
     struct gb_net_instance *baseline = gb_net_fixture_find(fixture, "baseline");
@@ -32,6 +46,9 @@ static void drop_old_baseline(struct gb_net_fixture *fixture)
     }
 }
 
+/* Runs one case: starts Goblin and `peer`, stores every object once, reads all back to verify them,
+ * and then measures the workloads. In a workload, `depth` is the number of pipelined requests and
+ * `set_share` the fraction of sets. */
 static int compare(struct gb_net *net, const char *name, const char *peer, uint64_t value_bytes,
                    struct goblin_error *error)
 {
@@ -81,6 +98,8 @@ static int compare(struct gb_net *net, const char *name, const char *peer, uint6
     for (size_t i = 0; i < fixture.count && rc == 0; i++) {
         rc = gb_net_fixture_check(&fixture, &fixture.instances[i], error);
     }
+    /* Sets are measured only after Goblin's log has wrapped, so that they include the cost of its
+     * garbage collection. */
     if (rc == 0 && in_ram) {
         rc = gb_net_fixture_wrap_logs(&fixture, error);
     }

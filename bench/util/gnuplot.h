@@ -1,4 +1,19 @@
-/* Draws plots with the gnuplot program, if it is installed. */
+/*
+ * Draws the plots of the benchmark reports as SVG files, with the gnuplot program. If gnuplot is
+ * not installed, a report simply has no plots.
+ *
+ * The caller writes the gnuplot commands, and this module gives all plots the same colours and form
+ * of title. For that, the caller describes the plot in a *legend*. The legend has one *series* for
+ * each engine or server, with one number, its *figure*, such as a throughput. A series is one of
+ * three kinds:
+ * - Goblin, in one of its configurations;
+ * - a *peer*: another product, measured with the same resources;
+ * - a *limit*: a reference that is no fair competitor, such as the raw drive, another build of
+ *   Goblin, or a product that was given more resources. Limits are grey.
+ *
+ * For example, with the figures 900 for "goblin" and 600 for the best peer "nginx", the title is
+ * 'get: goblin 900 MiB/s, 1.50 times that of nginx'.
+ */
 #ifndef GB_BENCH_GNUPLOT_H
 #define GB_BENCH_GNUPLOT_H
 
@@ -8,6 +23,7 @@
 #include "bench/util/histogram.h"
 #include "goblin/error.h"
 
+/* GB_GNUPLOT_TEXT is the size of the buffers in which the functions below return text. */
 enum { GB_GNUPLOT_SERIES_MAX = 16, GB_GNUPLOT_TEXT = 2048 };
 
 /* The engines or servers in a plot, each with the figure by which the title compares them. */
@@ -17,9 +33,9 @@ struct gb_gnuplot_legend {
     bool is_cost;        /* a lower figure is better */
     size_t count;
     struct gb_gnuplot_series {
-        const char *name; /* Goblin's begin with "goblin" */
+        const char *name; /* a name that begins with "goblin" marks a series of Goblin */
         double figure;    /* 0: not measured */
-        bool is_limit;    /* a baseline, or a peer with more resources */
+        bool is_limit;    /* the series is a limit, not a peer */
     } series[GB_GNUPLOT_SERIES_MAX];
 };
 
@@ -45,8 +61,9 @@ __attribute__((format(printf, 4, 5))) int gb_gnuplot_draw(const char *directory,
                                                           struct goblin_error *error,
                                                           const char *format, ...);
 
-/* Writes the rows of a data block and ends it. Each row has a latency in microseconds and the
- * fraction of `times_ns` that is longer. */
+/* Writes the complementary cumulative distribution of the histogram as the rows of a gnuplot data
+ * block, and ends the block. Each row has a latency in microseconds and the fraction of `times_ns`
+ * that is longer. */
 void gb_gnuplot_write_ccdf(FILE *file, const struct gb_histogram *times_ns);
 
 /* Returns whether <directory>/<name>.svg exists. */
