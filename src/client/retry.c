@@ -1,15 +1,21 @@
 /*
- * Retries: repeats a call, on one node after another, until it gets a final response or its
- * deadline passes.
+ * The retries of the cluster's C client. A *call* is one request of the application, and an
+ * *attempt* is one gRPC call that sends it to one node. This file makes attempts, on one node after
+ * another, until the call gets a final response or its deadline passes. A *stream* is a call with
+ * many responses, such as a watch of keys. It has `on_response` set, and is reopened whenever it
+ * breaks.
  *
  * Problem: An attempt can fail without showing whether its write was committed, and a request can
  * arrive late. Repeating a write must not apply it twice.
  *
- * Method: A write carries an identity: the client's id, a slot and a serial number
- * (docs/reference/grpc.md). The write holds its slot while it is pending and keeps its serial
- * number through all attempts, so the cluster recognizes a repetition. The next write in that slot
- * has a higher serial number, so the cluster refuses a late copy of the earlier write. Each call
- * has one timer, wake_ms, which ends the current attempt or starts the next.
+ * Method: A write carries an *identity*: the client's id, a slot and a serial number
+ * (docs/reference/grpc.md). A *slot* is a small number that only one pending write of the client
+ * uses at a time. The write keeps its slot and serial number through all attempts, so the cluster
+ * recognizes a repetition. The next write in that slot has a higher serial number, so the cluster
+ * refuses a late copy of the earlier write. For example, once it has seen serial 8 in slot 0, it
+ * does not apply a delayed attempt with serial 7 in that slot.
+ *
+ * Each call has one timer, wake_ms, which ends the current attempt or starts the next.
  *
  * Invariants: A write without an identity is not sent again once it may have been applied. If such
  * an uncertain write fails, with or without an identity, its status is GOBLIN_CLIENT_EUNKNOWN.
@@ -45,6 +51,8 @@ static void drop_response(struct gb_client_call *call)
     call->response = NULL;
 }
 
+/* Ends a call: cancels its attempt, frees its slot, records the text of an error, and calls
+ * `done`. */
 void gb_retry_finish(struct gb_client_call *call, int status)
 {
     struct goblin_client *client = call->client;
@@ -96,6 +104,9 @@ static void retry_later(struct gb_client_call *call)
     set_timer(call, now_ms + pause_ms);
 }
 
+/* If the node has refused the attempt because of its load, remembers that for two attempt timeouts.
+ * Should the call expire in that time, its error names the overload, and not whatever the last node
+ * that was tried has reported. */
 static void record_overload(struct gb_client_call *call)
 {
     static const char *const texts[] = {GB_RPC_OVERLOADED, GB_RPC_NO_MEMORY,
@@ -121,8 +132,10 @@ static void handle_node_failure(struct gb_client_call *call)
     retry_later(call);
 }
 
-/* Handles RESOURCE_EXHAUSTED. If a node is full of watches, a new watch fails only after as many
- * refusals as there are nodes, and one that has been served keeps trying. */
+/* Handles RESOURCE_EXHAUSTED, which ends the call with -ENOSPC unless the node merely has no space
+ * for another watch. In that case the other nodes are tried in turn. A new watch fails after as
+ * many refusals as there are nodes. A watch that has had a response before keeps trying, with a
+ * pause. */
 static void handle_exhaustion(struct gb_client_call *call)
 {
     bool is_full = strncmp(call->attempt.text, GB_RPC_NO_WATCH, strlen(GB_RPC_NO_WATCH)) == 0;
@@ -274,7 +287,8 @@ static void on_message(struct gb_channel_call *attempt, struct goblin_slice byte
 
 /* ---- the start of an attempt --------------------------------------------------------------- */
 
-/* Chooses a node, sets the attempt's timeout and sends the request with its metadata. */
+/* Chooses a node, sets the attempt's timeout and sends the request with its metadata. The timeout
+ * grows by a millisecond for each KiB of the request. */
 static void begin_attempt(struct gb_client_call *call, int64_t now_ms)
 {
     struct goblin_client *client = call->client;

@@ -1,17 +1,25 @@
 /*
- * Fetches the values that ranges, watches and transactions need from disk (ADR 58).
+ * Reads from disk, in the background, the values that a cluster node needs for a *call*: a client's
+ * request, such as a range read, a watch or a transaction (ADR 58).
  *
  * Problem: A call may read thousands of values, and its response must show the data at one moment.
  * The node's thread must not wait for them, and under overload it must finish what it has begun.
  *
- * Method: An attempt at a call that meets a value on disk is undone, and the call waits for
- * admission. Then its keys are chosen (fetch_plan.c), and jobs read their values into the cache,
- * many at once. A put of such a key replaces the cached bytes, so writes cannot undo that work. The
- * next attempt runs from start to end between two entries. It may wait one time slice for keys that
- * have appeared meanwhile, as may a write at its first attempt; beyond that they are fetched too.
+ * Method: An *attempt* is one try to compute a call's response. An attempt that meets a value on
+ * disk is undone, and the call waits to be *admitted*, which means that it gets one of the node's
+ * 16 *fetches* (struct gb_fetch). A fetch lists the values that its call needs (fetch_plan.c). A
+ * *job* on a helper thread reads many of them at once into the node's cache of values. A put of
+ * such a key replaces the cached bytes, so writes cannot undo that work.
  *
- * One *long* call is admitted at a time. *Short* calls overtake it, and share each job with it.
- * Waiting calls with the same request are served from the same values.
+ * When all values have arrived, the next attempt runs from start to end, with no log entry applied
+ * in between. It may itself wait for the disk for one *time slice* (GB_SLICE_US), to read keys that
+ * have appeared meanwhile. So may a write at its first attempt. Beyond that time, the attempt is
+ * undone again and those keys are fetched too.
+ *
+ * A call is *short* if it needs at most SHORT_VALUES values and SHORT_BYTES, and otherwise *long*.
+ * Only the first fetch, list[0], takes long calls. So one long call is admitted at a time, while
+ * short calls overtake it and share each job with it. Waiting long reads with the same request are
+ * served from the same values.
  *
  * Invariants: A call that waits for admission holds no values. An admitted call keeps its values
  * until its response or its deadline.
@@ -24,11 +32,13 @@
 #define RAM_READ_US  30 /* a faster read has not waited for the disk */
 #define SHORT_VALUES 32u
 #define SHORT_BYTES  (64 * GB_KIB)
-#define LONG_BYTES   (2 * (uint64_t)GB_KV_BYTES_MAX)
+#define LONG_BYTES   (2 * (uint64_t)GB_KV_BYTES_MAX) /* the maximum that a long call may hold */
 #define JOB_BYTES    GB_MIB /* a short call waits for at most one such job before its own */
 
 /* ---- attempts ------------------------------------------------------------------------------ */
 
+/* Sets `buffer_limit_us`, the time for which the attempt may itself wait for the disk. `resumed` is
+ * the fetch whose call is being attempted, or NULL at a first attempt. */
 void gb_fetch_begin_attempt(struct gb_node *node, const struct gb_call *call)
 {
     bool may_wait = node->fetches.resumed != NULL || !gb_call_only_reads(call->kind);
@@ -39,7 +49,8 @@ int gb_fetch_read(struct gb_node *node, struct goblin_slice key, const struct go
                   bool with_value, struct gb_effect *put)
 {
     struct gb_fetches *fetches = &node->fetches;
-    /* A call reads only one stored response, its own. */
+    /* An internal key is read at once, even from disk. A call reads only one: the response that the
+     * cluster has stored for a retry of that call. */
     if (gb_fetch_is_resident(info, with_value) || gb_kv_is_internal(key)) {
         return gb_data_read(&node->data, key, with_value, put);
     }
@@ -69,6 +80,7 @@ void gb_fetch_changed(struct gb_node *node, const struct gb_effect *effect)
     gb_value_cache_changed(&node->fetches.values, effect, LONG_BYTES);
 }
 
+/* Returns whether every value of the fetch has been read, or has failed to be read. */
 static bool has_all_values(struct gb_fetch *fetch)
 {
     while (fetch->arrived < fetch->count &&
@@ -78,8 +90,9 @@ static bool has_all_values(struct gb_fetch *fetch)
     return fetch->arrived == fetch->count;
 }
 
-/* Chooses the values for the fetch's call. A call that proves too long for it waits again. Returns
- * whether the fetch holds all of them. */
+/* Chooses the values for the fetch's call, and returns whether the fetch holds all of them. If a
+ * fetch for short calls finds its call to be long, the call moves to `long_calls` and the fetch is
+ * free again. */
 static bool plan_fetch(struct gb_node *node, struct gb_fetch *fetch)
 {
     if (fetch == node->fetches.list) {
@@ -104,8 +117,10 @@ void gb_fetch_postpone(struct gb_node *node, struct gb_call *call)
     }
 }
 
-/* Returns a long read with the same request as the fetch's call, or NULL. Only calls that were
- * waiting when the values first served count, so that a popular request cannot keep the fetch. */
+/* Returns a waiting long read with the same request as the fetch's call, which the same values can
+ * serve next, or NULL. Only calls that had arrived when the values were first used count, so that a
+ * popular request cannot keep the fetch forever. A call's deadline less its timeout is its time of
+ * arrival. */
 static struct gb_call *find_shadow(const struct gb_node *node, const struct gb_fetch *fetch)
 {
     if (fetch != node->fetches.list || !gb_call_only_reads(fetch->call->kind)) {
@@ -120,6 +135,9 @@ static struct gb_call *find_shadow(const struct gb_node *node, const struct gb_f
     return call;
 }
 
+/* Attempts the call of a fetch whose values have arrived, and returns the result of `attempt`. An
+ * attempt that is interrupted again resets `resumed` (gb_fetch_postpone). Otherwise the call has
+ * left, and the fetch passes to a call with the same request or is released. */
 static bool resume_call(struct gb_node *node, struct gb_fetch *fetch,
                         bool (*attempt)(struct gb_node *, struct gb_call *))
 {
@@ -161,7 +179,8 @@ bool gb_fetch_resume(struct gb_node *node, bool (*attempt)(struct gb_node *, str
 
 /* ---- admission ----------------------------------------------------------------------------- */
 
-/* Every second long call is a write if one waits, since a pipeline of writes may wait behind it. */
+/* Returns the oldest long call, except that every second one is a write if any write waits. A whole
+ * pipeline of further writes may be waiting for that write. */
 static struct gb_call *choose_long_call(struct gb_fetches *fetches)
 {
     struct gb_call *call = fetches->long_kind != GB_CALL_WRITE ? fetches->long_calls.first : NULL;
@@ -239,7 +258,8 @@ static void add_reads(struct gb_fetches *fetches, const struct gb_fetch *fetch, 
     }
 }
 
-/* Short calls leave half of the job to a long one. */
+/* Starts a job that reads values for all fetches. The short calls come first, in an order that
+ * rotates, but they leave half of the job's reads to a long call if there is one. */
 static void start_job(struct gb_node *node)
 {
     struct gb_fetches *fetches = &node->fetches;
@@ -272,7 +292,9 @@ bool gb_fetch_tick(struct gb_node *node)
     if (!node->jobs[GB_JOB_FETCH].running) {
         start_job(node);
     }
-    /* Unused values serve retries and the calls of a crowd, which arrive soon or never. */
+    /* Values that no fetch holds stay cached for retries, and for other clients that send the same
+     * request. Those arrive soon or never, so the values are dropped after an idle election
+     * timeout. */
     bool is_idle = node->now_ms - fetches->used_ms >= (int64_t)node->options.election_ms;
     gb_value_cache_shrink(&fetches->values, is_idle ? 0 : node->options.window_bytes);
     return moved;

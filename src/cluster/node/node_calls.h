@@ -1,6 +1,21 @@
 /*
- * The functions that take a call from its arrival to its response. node_internal.h includes this
- * file.
+ * The functions that take a *call*, a client's request with its response, through a node of a Raft
+ * cluster. They are grouped by the file that defines them. node_internal.h includes this file.
+ *
+ * - A write goes to the leader; a follower *forwards* it. The leader *evaluates* it: it checks the
+ *   request against the current data, which yields *effects*, the resulting puts, deletes and
+ *   metadata updates. The effects of several writes collect in the *open entry*, the next entry of
+ *   the Raft log. The response is sent once that entry is committed and *applied* to the node's
+ *   store.
+ * - A read waits for a *read index*: the leader's commit index, confirmed by a majority after the
+ *   read has arrived. The leader gets that confirmation in a *round* of messages, and a follower
+ *   sends its leader a *query*. The read is served once the node has applied that index. For a
+ *   short time after a round, a leader may have a *lease*, during which it needs no further round.
+ * - A value that is too long for one entry is logged in *parts*, by a series of calls: an *upload*.
+ *
+ * The *journal* is the node's Raft log on disk, and the *host* is the server that runs the node.
+ * Each gb_*_tick function does the pending work of its file, once in each pass of the node's
+ * thread.
  *
  * A function that takes a call takes ownership of it: it queues the call or responds to it. The
  * exceptions are gb_range_*, gb_evaluate_read and gb_evaluate_write, which only fill in the
@@ -29,7 +44,8 @@ void gb_route_respond_status(struct gb_node *node, struct gb_call *call, int sta
 /* Responds with an error and a text that explains it. */
 void gb_route_respond_error(struct gb_node *node, struct gb_call *call, int status,
                             const char *why);
-/* Responds to the call, or postpones it if its attempt ended with GB_FETCH_INTERRUPTED. */
+/* Responds to the call. If its status is GB_FETCH_INTERRUPTED, it needs values from disk, and is
+ * instead postponed until they have been read (fetch.h). */
 void gb_route_end_attempt(struct gb_node *node, struct gb_call *call);
 /* Returns whether another node leads, is connected, and has been heard from recently. */
 bool gb_route_reaches_leader(struct gb_node *node);
@@ -38,8 +54,8 @@ void gb_route_receive(struct gb_node *node, uint64_t from, const struct gb_messa
 /* Evaluates the queued calls at a leader, or forwards them at a follower. Returns true if more work
  * can be done at once. */
 bool gb_route_tick(struct gb_node *node);
-/* Returns whether a write must wait for a commit group of Redis transactions
- * (txn/node/committer.h). */
+/* Returns whether a write must wait, because a group of Redis transactions that is being committed
+ * holds one of its keys (txn/node/committer.h). */
 bool gb_route_is_held(struct gb_node *node, const struct gb_call *call);
 /* Responds to the writes whose entries have been applied, and requeues those whose entries another
  * leader has replaced. */
@@ -52,15 +68,17 @@ void gb_route_expire(struct gb_node *node, int64_t now_ms);
 void gb_read_init(struct gb_node *node);
 /* Queues a read until it has a read index and the node has applied that index. */
 void gb_read_call(struct gb_node *node, struct gb_call *call);
-/* Requests a new confirmation round or query, and returns the read id that it will have. It is sent
- * after this function returns. */
+/* Requests a new round or query, and returns the *read id*, the number that it will have. It is
+ * sent after this function returns. */
 uint64_t gb_read_request_id(struct gb_node *node);
+/* Handles a peer's round or query, or the response to one. */
 void gb_read_receive(struct gb_node *node, uint64_t from, const struct gb_message *message);
 /* Sends rounds or queries, and gives out read indexes. */
 void gb_read_tick(struct gb_node *node);
 /* Ends the lease. Only a round that is sent later can start a new one. */
 void gb_read_revoke_lease(struct gb_node *node);
-/* Keeps this node from voting and campaigning until at least `until_ms`. */
+/* Keeps this node from voting and campaigning until at least `until_ms`. A leader's lease relies on
+ * that promise. */
 void gb_read_extend_promise(struct gb_node *node, int64_t until_ms);
 /* Returns the highest value that a majority of the voters has reached. `own` is this node's value,
  * and `of_peer` returns a peer's. For leaders only. */
@@ -85,7 +103,7 @@ void gb_range_list_values(struct gb_node *node, struct gb_call *call, gb_range_v
                           void *arg);
 /* Returns whether a range must wait until the keys are sorted, and starts that job if need be. */
 bool gb_range_awaits_sort(struct gb_node *node);
-/* Threads: the job's. */
+/* Sorts the store's keys, which range reads need. Threads: the helper thread of that job. */
 void gb_range_sort(struct goblin *store);
 
 /* ---- propose.c, parts.c, evaluate.c, members.c ---------------------------------------------- */
@@ -93,7 +111,8 @@ void gb_range_sort(struct goblin *store);
 /* Returns whether this node leads and knows the state at the end of its log, so that it may
  * evaluate requests. When that becomes true, it initializes the leader's state. */
 bool gb_propose_is_evaluating(struct gb_node *node);
-/* Like gb_propose_is_evaluating, but also requires space in the window and in the journal. */
+/* Like gb_propose_is_evaluating, but also requires space in the journal and in the *window*, which
+ * limits the memory of the effects that are not applied yet. */
 bool gb_propose_can_evaluate(struct gb_node *node);
 /* Evaluates a write into the open entry, and queues the call until that entry is applied. */
 void gb_propose_call(struct gb_node *node, struct gb_call *call);
@@ -105,7 +124,7 @@ void gb_propose_tick(struct gb_node *node);
 
 /* Returns the maximum size of a value, whether it is written whole or in parts. */
 uint64_t gb_parts_max_value(const struct gb_node *node);
-/* Returns the bytes that a request may add to an entry, if no member is old. */
+/* Returns the bytes that a request may add to an entry, if no member runs an older release. */
 uint64_t gb_parts_max_effects(const struct gb_node *node);
 /* Handles one call of an upload, at a leader that can evaluate. */
 void gb_parts_call(struct gb_node *node, struct gb_call *call);
@@ -124,8 +143,9 @@ void gb_evaluate_read(struct gb_node *node, struct gb_call *call);
  * effects are added. Returns true if the response must wait until the entry is committed, or false
  * if it is an error that reveals nothing about the data. */
 bool gb_evaluate_write(struct gb_node *node, struct gb_call *call);
-/* Adds a delete to the open entry if the key has expired. If the key holds a stored response that
- * has not expired, trims that response when space is short. */
+/* Adds a delete to the open entry if the key has expired. The key may hold a *stored response*,
+ * which the cluster keeps for a retry of a write. If that has not expired, it is trimmed when space
+ * is short. */
 void gb_evaluate_sweep(struct gb_node *node, struct goblin_slice key);
 /* Returns whether stored responses take most of the space that they are allowed. */
 bool gb_evaluate_needs_trim(const struct gb_node *node);
@@ -135,6 +155,7 @@ bool gb_evaluate_needs_trim(const struct gb_node *node);
 bool gb_members_call_locally(struct gb_node *node, struct gb_call *call);
 /* Handles a membership change or a leadership transfer, at a leader that is evaluating. */
 void gb_members_call(struct gb_node *node, struct gb_call *call);
+/* Responds to the pending administrative calls that have taken effect. */
 void gb_members_tick(struct gb_node *node);
 
 #endif

@@ -1,15 +1,19 @@
 /*
- * Logs a long value in parts, at the leader. The series of calls for one value is an *upload*
- * (struct gb_kv_part).
+ * Lets the leader of a Raft cluster log a value that is too long for one log entry. The sender cuts
+ * the value into *parts*, and sends each in a *call*, a request with its response. The series of
+ * calls for one value is an *upload* (struct gb_kv_part). Its first call has no bytes, and only
+ * announces the size.
  *
- * Problem: A value can be too long for one entry, and other writes must continue while it is
- * logged. No snapshot can be taken between its parts, so every member's journal must hold all
- * entries from the first part to the last. These entries are the value's *span*.
+ * Problem: Other writes must continue while the value is logged. No snapshot can be taken between
+ * its parts, so the *journal*, the Raft log on a member's disk, must hold all entries from the
+ * first part to the last. These entries are the value's *span*.
  *
  * Method: The leader accepts one upload at a time, and logs each part in an entry, with other
  * entries in between. It paces the other writes, so that they leave enough of the span for the rest
  * of the value. An upload that stalls or exceeds the span is aborted. Members may differ in size,
- * so the limits derive from the quota, which the smallest member can hold.
+ * so the limits derive from the *quota*: the keys and bytes that the cluster may hold, which fit
+ * its smallest member. For example, a large quota allows a span of 90% of 112 MiB, and a value of
+ * 70% of that, or 70 MiB.
  *
  * Invariants: The log has at most one unfinished value. Its parts are logged in order, and only the
  * last one makes the value visible.
@@ -27,11 +31,12 @@
 #define JOURNAL_ENTRIES 16384u
 #define SPAN_PERCENT    90u /* the share of such a journal that a span may take */
 #define VALUE_PERCENT   70u /* the value's share of the span; the rest is for other writes */
-#define KEY_ENTRY_BYTES 24u /* that an entry may have for each key of the quota */
+#define KEY_ENTRY_BYTES 24u /* a request's effects may have this much per key of the quota */
 /* An upload waits this many election timeouts for the previous one to end. It may then take three
  * times as long for each part. */
 #define IDLE_ELECTIONS  2
 
+/* These two return the most journal space and the most entries that a span may take. */
 static uint64_t span_bytes(const struct gb_node *node)
 {
     uint64_t assured = gb_min(node->applied.quota.bytes / 100 * QUOTA_PERCENT, JOURNAL_BYTES);
@@ -48,23 +53,30 @@ static int64_t wait_limit_ms(const struct gb_node *node)
     return IDLE_ELECTIONS * (int64_t)node->options.election_ms;
 }
 
+/* Returns the value's share of a span in whole MiB, but at least what one request can carry. */
 uint64_t gb_parts_max_value(const struct gb_node *node)
 {
     uint64_t bytes = span_bytes(node) / 100 * VALUE_PERCENT / GB_MIB * GB_MIB;
     return gb_min(gb_max(bytes, GB_KV_BYTES_MAX), GB_KV_LONG_MAX);
 }
 
-/* A follower's journal has space for one entry beyond its limit, which half a span fits. The quota
- * of keys stands for the memory of the smallest member. */
+/* Returns the most bytes of *effects*, the logged puts and deletes, that one request may have. A
+ * follower's journal has space for one entry beyond its limit, and half a span fits that space. The
+ * entry must also fit in memory, and the quota of keys is a measure of the smallest member's
+ * memory. */
 uint64_t gb_parts_max_effects(const struct gb_node *node)
 {
     const uint64_t bytes = gb_min(span_bytes(node) / 2, node->applied.quota.keys * KEY_ENTRY_BYTES);
     return gb_min(gb_max(bytes / GB_MIB * GB_MIB, GB_KV_EFFECTS_MIN), GB_KV_EFFECTS_MAX);
 }
 
-/* Other writes may use an eighth of the span's spare space at once, and another three quarters in
- * proportion to the value's progress. They do not wait for a part that is late; the value may then
- * run out of space instead. */
+/* Returns whether another write of `bytes` may be logged now. The *spare* space is the span less
+ * the value. Other writes may use an eighth of it at once (125 per mille), and another three
+ * quarters in proportion to the value's progress. So when half of the value is logged, they may
+ * have taken half of the spare space. The same share limits the number of entries.
+ *
+ * Writes do not wait for a part that is late; the value may then run out of space instead. A part
+ * that has arrived waits in `urgent`, so none is late while that queue has calls. */
 bool gb_parts_has_space(const struct gb_node *node, uint64_t bytes)
 {
     const struct gb_parts *parts = &node->leading.parts;
@@ -81,12 +93,14 @@ bool gb_parts_has_space(const struct gb_node *node, uint64_t bytes)
            (node->journal.last + 1 - parts->first_index) * 1000 <= span_entries(node) * per_mille;
 }
 
-/* Other writes queue after the uncommitted parts, so at most two of those are allowed. */
+/* Other writes queue after the uncommitted parts, so at most two of those are allowed. indexes[0]
+ * is the entry of the part before the latest. */
 bool gb_parts_can_continue(const struct gb_node *node)
 {
     return node->commit >= node->leading.parts.indexes[0];
 }
 
+/* Returns whether no upload is in progress, and the log has no unfinished value. */
 static bool is_idle(const struct gb_parts *parts)
 {
     return parts->upload == 0 && parts->first_index == 0;
@@ -102,6 +116,8 @@ static void end_upload(struct gb_node *node)
     node->leading.parts = (struct gb_parts){.upload = 0};
 }
 
+/* Aborts an upload that has exceeded its span, has sent no part for too long, or was forwarded by a
+ * node that has disconnected. */
 void gb_parts_abort_if_stuck(struct gb_node *node)
 {
     GB_DEV_ASSERT(node->leading.evaluating);
@@ -127,8 +143,9 @@ void gb_parts_admit(struct gb_node *node)
     }
 }
 
-/* Handles the first call of an upload, which has no bytes. Starts the upload, or queues the call
- * until the current upload or the hold of its key ends. */
+/* Handles the first call of an upload, which has no bytes. Starts the upload, or queues the call if
+ * another upload is in progress or the key `is_held`. A key is held while a commit group, a set of
+ * Redis transactions that commit together, keeps other writes away from it. */
 static void begin_upload(struct gb_node *node, struct gb_call *call, const struct gb_kv_part *part,
                          bool is_held)
 {

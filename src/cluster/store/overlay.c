@@ -1,8 +1,17 @@
 /*
- * Implements the overlay (overlay.h) as a ring of records with a hash index.
+ * The *overlay* is a Raft leader's table of the keys that it has changed in log entries that are
+ * not yet applied to its store. The leader looks a key up here first, so that each request sees the
+ * writes of the earlier ones. overlay.h describes each function.
  *
- * Hash chains link records by number, from newer to older. Dropping the oldest records therefore
- * needs no unlinking: a lookup stops at the first number that has been dropped.
+ * Each change adds a *record* with the key's new state. Records are numbered from 1, and those from
+ * `dropped` + 1 to `last` exist. They leave only at the two ends: the oldest when their entries
+ * have been applied, and the newest when a request is undone. So they are kept in a ring, in which
+ * a record's slot is its number modulo the capacity, a power of two.
+ *
+ * A hash table finds a key's newest record. Its chains link records by number, from newer to older,
+ * and 0 ends a chain. Dropping the oldest records therefore needs no unlinking: a lookup stops at
+ * the first number that has been dropped. For example, with the chain 9, 6, 2 and `dropped` at 4, a
+ * lookup visits 9 and 6, and never touches the freed record 2.
  */
 #include "cluster/store/overlay.h"
 
@@ -31,6 +40,7 @@ static struct gb_overlay_record **ring_slot(const struct gb_overlay *overlay, ui
     return &overlay->ring[number & (overlay->capacity - 1)];
 }
 
+/* Doubles the ring. The records keep their numbers, so the hash chains stay valid. */
 static int grow_ring(struct gb_overlay *overlay)
 {
     uint64_t capacity = gb_max(2 * overlay->capacity, 64);
@@ -90,6 +100,8 @@ bool gb_overlay_find(const struct gb_overlay *overlay, struct goblin_slice key,
     return false;
 }
 
+/* Removes the records after number `last`, newest first. Each is then the first of its hash
+ * chain. */
 void gb_overlay_undo(struct gb_overlay *overlay, uint64_t last)
 {
     GB_DEV_ASSERT(last >= overlay->dropped && last <= overlay->last);
@@ -101,6 +113,7 @@ void gb_overlay_undo(struct gb_overlay *overlay, uint64_t last)
     }
 }
 
+/* Frees the records of the log entries up to `index`. */
 void gb_overlay_drop(struct gb_overlay *overlay, uint64_t index)
 {
     while (overlay->dropped < overlay->last &&
