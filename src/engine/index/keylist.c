@@ -1,4 +1,18 @@
-/* Searching and editing lists of front-coded keys. keylist.h describes the encoding. */
+/*
+ * Searches and edits *key lists*: the sorted keys of one B+tree node, stored back to back in a
+ * buffer.
+ *
+ * To save memory, the keys are *front-coded*. An *entry* has a header with two lengths: `shared`,
+ * the prefix that its key has in common with the previous key, and `rest`, the bytes after that
+ * prefix. Only the rest is stored. For example, "apple", "apply" and "bee" become (0, 5, "apple"),
+ * (4, 1, "y") and (0, 3, "bee"). After the key comes its *payload*: nothing, the 4-byte number of a
+ * child node, or a value whose first byte is its whole length. An entry is identified by its byte
+ * offset, `at`.
+ *
+ * Since each key depends on the one before it, a search scans from the start, and an insertion or
+ * removal must also encode the next entry again. Removing "apple" above turns (4, 1, "y") into (0,
+ * 5, "apply"). The caller makes sure that the buffer has space. keylist.h describes each function.
+ */
 #include "engine/index/keylist.h"
 
 #include <string.h>
@@ -6,6 +20,8 @@
 #include "base/assert.h"
 #include "base/bits.h"
 
+/* A length below 128 takes one byte. Any other takes two: its low seven bits with the top bit set,
+ * and then the remaining bits. */
 static uint32_t length_size(uint32_t value)
 {
     return value < 0x80 ? 1 : 2;
@@ -73,7 +89,8 @@ static inline __attribute__((always_inline)) struct gb_keylist_position seek(
 
 struct gb_keylist_position gb_keylist_seek(const struct gb_keylist *list, struct goblin_slice key)
 {
-    /* Each branch gets a loop of its own, without the test of the payload. */
+    /* `seek` is inlined twice, so that neither loop has to test the kind of payload. Without values
+     * the payload is 0 or 4, and `& 4` lets the compiler know that. */
     if (list->payload == GB_KEYLIST_VALUES) {
         return seek((struct gb_keylist){list->bytes, list->used, GB_KEYLIST_VALUES}, key.data,
                     (uint32_t)key.len);
@@ -123,6 +140,7 @@ static struct successor_change plan_successor_change(const struct gb_keylist *li
     };
 }
 
+/* Returns the size of an entry without its payload. */
 static uint32_t key_size(uint32_t shared, uint32_t key_len)
 {
     return header_size(shared, key_len - shared) + key_len - shared;
@@ -209,6 +227,7 @@ void gb_keylist_remove(struct gb_keylist *list, uint32_t at)
     list->used -= from - (uint32_t)(to - list->bytes);
 }
 
+/* Rebuilds the whole key of the entry at `at` in `key`, and returns its length. */
 uint32_t gb_keylist_key(const struct gb_keylist *list, uint32_t at, unsigned char *key)
 {
     GB_DEV_ASSERT(at < list->used);
@@ -233,6 +252,8 @@ uint32_t gb_keylist_previous(const struct gb_keylist *list, uint32_t at)
     return here;
 }
 
+/* Returns where to split a list of `count` entries: near half of its bytes, but with at least
+ * `min_entries` on each side. */
 uint32_t gb_keylist_middle(const struct gb_keylist *list, uint32_t count, uint32_t min_entries)
 {
     GB_ASSERT(count >= 2 * min_entries);
@@ -246,6 +267,7 @@ uint32_t gb_keylist_middle(const struct gb_keylist *list, uint32_t count, uint32
     return at;
 }
 
+/* Appends the entries of `from` that begin at offset `at` to the list `to`. */
 void gb_keylist_append(struct gb_keylist *to, const struct gb_keylist *from, uint32_t at)
 {
     GB_DEV_ASSERT(to->payload == from->payload && at <= from->used);

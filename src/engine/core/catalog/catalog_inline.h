@@ -1,5 +1,21 @@
-/* The calls of the catalog (catalog.h) that every get and put makes. They are inline, so that the
- * hashed index pays only a comparison for the choice of index. */
+/*
+ * The lookups and memory checks that every get and put makes in the *catalog*, the store's index of
+ * its objects in RAM. catalog.h has its other functions.
+ *
+ * A store uses one of two indexes. With the *hashed* index, every object has an *item* (its header,
+ * key and bytes in RAM), which a hash table finds. With the *packed* index (store->packed is set),
+ * every object has a small entry in a tree, and only some also have an item. A lookup therefore
+ * tries the hash table first, and then the tree. For an object that is only in the tree, it builds
+ * a temporary item in the caller's `unpacked`. The functions are inline, so that the hashed index
+ * pays only a comparison for this choice.
+ *
+ * A change of a key holds two locks: that of its *lane*, the one of the store's logs to which the
+ * key is written, and that of its *bucket* in the hash table. `locked` stands for a locked bucket.
+ *
+ * A *clear* deletes all objects, or a group of them, without visiting each. Their items stay in the
+ * index for a while, so the lookups here have to hide or remove them. Those of a group are called
+ * *leftovers*.
+ */
 #ifndef GB_ENGINE_CATALOG_INLINE_H
 #define GB_ENGINE_CATALOG_INLINE_H
 
@@ -7,7 +23,8 @@
 #include "engine/core/catalog/packed.h"
 #include "engine/core/memory/budget.h"
 
-/* Starts to load what a change of the key needs. Call it before taking the lane's lock. */
+/* Starts to load into the CPU's cache what a change of the key needs. Call it before taking the
+ * lane's lock. */
 static inline void gb_catalog_prefetch(const struct goblin *store, uint64_t hash,
                                        struct goblin_slice key)
 {
@@ -17,8 +34,9 @@ static inline void gb_catalog_prefetch(const struct goblin *store, uint64_t hash
     }
 }
 
-/* Returns the key's item, or NULL, without a lock. As with gb_index_find, the caller must be in an
- * RCU read-side section, and must check `lookup` after reading mutable fields. */
+/* Returns the key's item, or NULL, without a lock. The caller must be in an RCU read-side section.
+ * After reading mutable fields of the item, it must call gb_index_unchanged(lookup), which returns
+ * false if a writer has interfered. */
 static inline const struct gb_item *gb_catalog_find(struct goblin *store, uint64_t hash,
                                                     struct goblin_slice key,
                                                     struct gb_glimpse *lookup,
@@ -69,7 +87,9 @@ static inline struct gb_item *gb_catalog_find_locked(struct goblin *store, struc
     return item;
 }
 
-/* Counts an access to an item from gb_catalog_find, and returns the new count. */
+/* Counts an access to an item from gb_catalog_find, and returns the new count. That count, the
+ * *heat*, decides what stays in RAM. An item outside the arena, the memory that holds the items of
+ * the index, is a temporary one, so its heat is written back to the tree. */
 static inline unsigned gb_catalog_touch(struct goblin *store, const struct gb_item *item)
 {
     uint32_t epoch = atomic_load_explicit(&store->residency.epoch, memory_order_relaxed);
@@ -80,10 +100,11 @@ static inline unsigned gb_catalog_touch(struct goblin *store, const struct gb_it
     return count;
 }
 
-/* Ensures memory for `keys` new keys of `key_bytes` in all. Returns 0, -ENOMEM, GB_MUST_EVICT, or
- * with `nowait` -EAGAIN. After an error, the caller may still make the changes for which
- * gb_catalog_would_grow is false. Deletes and relocations need neither call.
- * Blocks: may wait for an RCU grace period. Hold no lane or bucket. */
+/* Ensures memory for `keys` new keys of `key_bytes` in all. Returns 0, -ENOMEM, or GB_MUST_EVICT if
+ * the caller should wait for evictions and try again. With `nowait`, it returns -EAGAIN instead of
+ * that. After an error, the caller may still make the changes for which gb_catalog_would_grow is
+ * false. Deletes, and moves of an object on disk, need neither call.
+ * Blocks: may wait for an RCU grace period. Hold no lock of a lane or bucket. */
 static inline int gb_catalog_ensure_memory(struct goblin *store, uint32_t keys, uint64_t key_bytes,
                                            bool nowait)
 {
@@ -91,7 +112,8 @@ static inline int gb_catalog_ensure_memory(struct goblin *store, uint32_t keys, 
     if (store->packed != NULL) {
         rc = gb_packed_ensure_memory(store, keys, key_bytes, nowait);
     } else if (keys > 1 || gb_budget_is_tight(store)) {
-        /* The budget becomes tight well before single keys reach the limit. */
+        /* A single key needs no check until memory is short (the budget is *tight*), because that
+         * happens well before keys reach their limit. */
         rc = gb_hashed_ensure_memory(store, keys, key_bytes, nowait);
     }
     if (gb_key_limit_applies(&store->evictions.key_limit)) {
@@ -100,8 +122,9 @@ static inline int gb_catalog_ensure_memory(struct goblin *store, uint32_t keys, 
     return rc == GB_MUST_EVICT && nowait ? -EAGAIN : rc;
 }
 
-/* After -ENOMEM from that call, ensures memory for a change of `keys` objects that adds none, such
- * as a first expiry. It comes from the slack that new keys must leave. Returns 0 or -ENOMEM. */
+/* Call it after -ENOMEM from gb_catalog_ensure_memory. Ensures memory for a change of `keys`
+ * existing objects, such as giving one its first expiry, so that this works in a full store. The
+ * memory comes from a margin that new keys may not use. Returns 0 or -ENOMEM. */
 static inline int gb_catalog_overdraw(struct goblin *store, uint32_t keys)
 {
     if (store->packed != NULL) {

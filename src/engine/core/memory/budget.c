@@ -1,19 +1,26 @@
 /*
- * Divides the memory budget.
+ * Divides a store's memory limit, the *budget*, among three uses:
+ * - the *catalog*, which is the index of the objects;
+ * - buffers, which are charged to *accounts*: those of readers, of *streams* (values that are
+ *   written in pieces), of the *lanes* (the logs to which writers append) and of the *cleaner* (the
+ *   thread that frees disk space);
+ * - the *arena*, which gets the rest. It holds keys and cached value bytes in blocks. The *clock
+ *   hand* frees its oldest blocks, by dropping value bytes and copying what must stay.
  *
- * Problem: Keys, buffers and resident values share one limit. Values can always be cut, but store
- * mode cannot give up a key. If keys took all memory, no reader could be created, and the clock
- * hand would copy the whole arena to make space for one overwrite.
+ * Problem: Value bytes can always be dropped from RAM, but a store that does not evict cannot give
+ * up a key. If keys took all memory, no reader could be created, and the clock hand would copy the
+ * whole arena to make space for one overwrite.
  *
- * Method: Buffers are charged to *accounts*, and the arena gets what they and the catalog leave.
- * Memory that a full store still needs is *reserved*: the lanes' write blocks, the cleaner's
- * buffers, one reader and one stream, in the sizes of the plan (memory_plan.h). Values may use a
- * reserve until the budget is *tight*, but keys never.
+ * Method: Memory that a full store still needs is *reserved*: the lanes' write blocks, the
+ * cleaner's buffers, one reader and one stream, in the sizes of the plan (memory_plan.h). Keys
+ * never use a reserve. Values may use an idle one until the budget is *tight*, which means that the
+ * keys leave the arena only a few blocks.
  *
  * Any other memory is *granted* only if the keys still fit afterwards. The catalog decides that
  * (gb_catalog_keys_fit), and applies a stricter limit to new keys, so a store that they have filled
- * grants the same readers again after a restart. A cache evicts for a grant that the keys do not
- * allow (key_limit.h).
+ * grants the same readers again after a restart. A cache evicts objects for a grant that its keys
+ * do not allow (key_limit.h). A grant may also stop the *warmer*, the thread that reads values back
+ * into RAM after an open, to get that thread's buffers.
  *
  * Invariants: The arena has given up the memory before an account is charged. Meanwhile the bytes
  * count as `incoming`. The memory for keys does not change while the cleaner takes its reserve.
@@ -24,9 +31,10 @@
 
 #include "base/assert.h"
 
-#define TIGHT_BLOCKS   2u /* in addition to those of the lanes */
+/* The budget is tight unless the keys leave this many blocks, besides the lanes' open ones. */
+#define TIGHT_BLOCKS   2u
 #define WARMER_POLL_NS 200000
-#define MIN_KEY_BLOCKS 4u
+#define MIN_KEY_BLOCKS 4u /* a cache evicts for a grant only if more blocks remain for keys */
 
 static uint64_t excess(uint64_t a, uint64_t b)
 {
@@ -106,7 +114,9 @@ static uint64_t total_of(struct charges charges)
     return charges.incoming + charges.write + charges.read + charges.other;
 }
 
-/* Returns the part of the reserves that is not charged. */
+/* Returns the part of the reserves that is not charged. While a backup is being restored, its keys
+ * may take the cleaner's reserve (`other`), and all of the readers' but enough for a small
+ * reader. */
 static struct gb_reserves unused_reserves(const struct gb_budget *budget, struct charges charges)
 {
     uint64_t lanes = atomic_load(&budget->lanes);
@@ -142,6 +152,7 @@ uint64_t gb_budget_idle_buffer_bytes(const struct goblin *store)
     return unused.lanes + unused.other;
 }
 
+/* Returns the charges beyond the reserves that will end soon: of streams, scans and the warmer. */
 uint64_t gb_budget_passing_bytes(const struct goblin *store)
 {
     const struct gb_budget *budget = &store->budget;
@@ -186,11 +197,13 @@ static uint32_t arena_share(struct goblin *store)
     return (uint32_t)gb_min(blocks, store->arena.block_count - GB_RESIDENCY_EXTRA);
 }
 
+/* Sets the arena's limit from the present state of the accounts. */
 void gb_store_rebudget(struct goblin *store)
 {
     atomic_store(&store->arena.allowed, arena_share(store));
 }
 
+/* Like gb_store_rebudget, but only ever lowers the limit. */
 void gb_store_tighten(struct goblin *store)
 {
     uint32_t share = arena_share(store);
@@ -210,6 +223,8 @@ enum budget_verdict {
     ALLOWED_AS_LAST_READER,
 };
 
+/* Returns whether the present keys leave memory for the given buffers, the clock hand and `more`
+ * bytes, even if nothing else then remains. */
 bool gb_budget_barely_fits(const struct goblin *store, enum gb_buffers buffers, int64_t more)
 {
     const struct gb_reserves unused = unused_reserves(&store->budget, load_charges(&store->budget));
@@ -219,7 +234,8 @@ bool gb_budget_barely_fits(const struct goblin *store, enum gb_buffers buffers, 
     return gb_budget_arena_bytes(store) >= (int64_t)needed + more;
 }
 
-/* Decides whether the keys allow a grant of `bytes`, which count as incoming if `announced`. */
+/* Decides whether the keys leave enough memory to charge `bytes` to the account. `announced` means
+ * that the bytes already count as `incoming`, and must not be counted twice. */
 static enum budget_verdict ask_keys(struct goblin *store, const _Atomic uint64_t *account,
                                     uint64_t bytes, bool announced)
 {
@@ -270,8 +286,11 @@ static bool is_warmer(const struct goblin *store)
     return store->warmer.running && pthread_equal(pthread_self(), store->warmer.thread);
 }
 
-/* A store that was filled without shadow blocks must grant the same readers with them. A program
- * creates those before its first change. */
+/* Frees memory for a reader that would be refused, first by stopping the warmer and then by
+ * unmapping the *shadow blocks*. These are copies of the write blocks in a file, which let buffered
+ * writes survive a kill. A store that was filled without shadow blocks must grant the same readers
+ * when it is opened with them. A program creates those readers before its first change, so nothing
+ * is done after a put. */
 static void unmap_shadows_if_needed(struct goblin *store, uint64_t reader_bytes)
 {
     const _Atomic uint64_t *account = &store->budget.read;
@@ -284,8 +303,9 @@ static void unmap_shadows_if_needed(struct goblin *store, uint64_t reader_bytes)
     }
 }
 
-/* Returns whether a cache should evict for a grant that its keys do not allow. It does not for a
- * loan or the warmer, nor if the grant would leave hardly any memory for keys. */
+/* Returns whether a cache should evict for a grant that its keys do not allow. It does not for the
+ * account `other`, which includes memory lent to the application, nor for the warmer, nor if the
+ * grant would leave hardly any memory for keys. */
 static bool may_evict_for(const struct goblin *store, const _Atomic uint64_t *account,
                           uint64_t bytes)
 {
@@ -295,7 +315,10 @@ static bool may_evict_for(const struct goblin *store, const _Atomic uint64_t *ac
                bytes + (uint64_t)MIN_KEY_BLOCKS * store->arena.block_bytes;
 }
 
-/* Does the work of gb_budget_take, but charges only the counter of the whole. */
+/* Does the work of gb_budget_take, but charges only the counter of the whole. It announces the
+ * bytes as `incoming`, checks that the keys still fit, shrinks the arena, and then charges the
+ * account, which may not exceed `max_bytes`. If that is UINT64_MAX, the grant is *forced*: the
+ * memory has a reserve, and is never refused. */
 static bool grant(struct goblin *store, enum gb_budget_account use, uint64_t bytes,
                   uint64_t max_bytes)
 {
@@ -306,8 +329,9 @@ static bool grant(struct goblin *store, enum gb_budget_account use, uint64_t byt
     if (store->options.kill_safe && account == &store->budget.read) {
         unmap_shadows_if_needed(store, bytes);
     }
-    /* Incoming bytes make writers fail, so check first. A cache announces them at once, or its
-     * writers would refill the memory that it evicts. The second check sees concurrent grants. */
+    /* Incoming bytes make writers fail, so check before announcing them. A cache announces them at
+     * once, or its writers would refill the memory that it evicts. The second check, after the
+     * announcement, sees concurrent grants. */
     bool forced = max_bytes == UINT64_MAX;
     bool evicts = !forced && may_evict_for(store, account, bytes);
     if (!forced && !evicts && ask_keys(store, account, bytes, false) == REFUSED) {
