@@ -1,20 +1,26 @@
 /*
- * Runs a loop's iterations, and between them writes its changes to the store's change list, which
- * is called *saving* them (docs/adr/0031).
+ * Runs one of the server's libuv event loops, and *saves* the loop's changes between its iterations
+ * (docs/adr/0031).
+ *
+ * A put or delete that a loop makes is at first only buffered in the store's memory. If the process
+ * were killed, the key's older value could come back. Saving, by goblin_list_changes, records the
+ * buffered changes in a file, so that this cannot happen.
  *
  * Problem: A buffered change may be acknowledged only after it has been saved. goblin_list_changes
  * is normally far cheaper than a handoff to another thread, but it blocks while the file system is
  * frozen, and a loop must not block.
  *
- * Method: Responses to changes wait in a queue. Between two iterations, outside uv_run and holding
- * no lock, the loop's thread makes the call itself and then wakes the waiters. A fallback thread
- * watches it. If one call lasts too long, the fallback thread runs the loop until the call returns.
+ * Method: Each response to a change waits in a queue, as a *waiter*. Between two iterations,
+ * outside uv_run and holding no lock, the loop's thread saves and then wakes the waiters. A
+ * *fallback thread* watches it. If one save lasts too long, the fallback thread runs the loop until
+ * the save returns. There are two queues: `current` waits for the save in progress, and `next` for
+ * the one after it.
  *
- * The call fails if the store can neither save nor write a change. Its waiters then get the error,
- * and the loop leaves all changes to workers until the store has recovered.
+ * A save fails if the store can neither record nor write a change. Its waiters then get the error,
+ * and the loop leaves all changes to worker threads until the store has recovered.
  *
  * Invariants: At most one thread is in uv_run; `runner` names it, and changes only under the
- * fallback lock. A waiter is woken only by a call that began after its change.
+ * fallback lock. A waiter is woken only by a save that began after its change.
  */
 #include <errno.h>
 #include <string.h>
@@ -131,11 +137,13 @@ static void stop_fallback(struct gb_fallback *fallback)
 
 /* ---- saving -------------------------------------------------------------------------------- */
 
+/* Queues the waiter until the changes so far are saved. Returns whether it has to wait. With `true`
+ * (nowait), goblin_list_changes saves nothing, and returns -EAGAIN if there are unsaved changes. */
 bool gb_loop_await_save(struct gb_loop *loop, struct gb_waiter *waiter)
 {
     struct gb_saving *saving = &loop->internal->saving;
-    /* With no unsaved changes, only a waiter that is already queued has to keep waiting. After an
-     * error, the loop has made none. */
+    /* With no unsaved changes, only a waiter that is already queued has to keep waiting. After a
+     * failed save, the loop makes no changes itself, so it has none to save. */
     if (!saving->due && (saving->error < 0 || goblin_list_changes(loop->store, true) != -EAGAIN)) {
         return waiter->next != NULL;
     }
@@ -156,11 +164,13 @@ int gb_loop_save_error(const struct gb_loop *loop)
     return loop->internal->saving.error;
 }
 
+/* Returns whether the loop may make a change itself and save it later. After a failed save it may
+ * not, until the store has no unsaved changes. */
 bool gb_loop_may_defer_save(struct gb_loop *loop)
 {
     struct gb_saving *saving = &loop->internal->saving;
-    /* The waiters of a failed call must all see its error, although they may go on to other
-     * changes. */
+    /* A woken waiter may make another change, and so get here. The error is kept until `current` is
+     * empty, because all waiters of the failed save must see it. */
     if (saving->error < 0 && saving->current.head.next == &saving->current.head &&
         goblin_list_changes(loop->store, true) == GOBLIN_OK) {
         saving->error = 0;
@@ -168,14 +178,17 @@ bool gb_loop_may_defer_save(struct gb_loop *loop)
     return saving->error == 0;
 }
 
+/* Returns the number of the next save, with the counter that shows any thread when it has
+ * succeeded. */
 struct gb_save_mark gb_loop_mark_save(struct gb_loop *loop)
 {
     const struct gb_saving *saving = &loop->internal->saving;
     return (struct gb_save_mark){&saving->succeeded, saving->begun + 1};
 }
 
-/* Lists the changes made so far, and wakes their waiters. Changes that the fallback thread makes
- * meanwhile wait for the next call. */
+/* Saves the changes made so far, and wakes their waiters. Changes that the fallback thread makes
+ * meanwhile wait for the next save. The queues are circular, so a head that points to itself is
+ * empty. */
 static void list_changes(struct gb_loop *loop)
 {
     struct gb_saving *saving = &loop->internal->saving;

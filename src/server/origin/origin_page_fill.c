@@ -1,17 +1,31 @@
 /*
- * Cuts one response of the origin into pages. See origin_page_fill.h.
+ * Cuts one response of the *origin*, the HTTP server behind this caching proxy, into pages. A
+ * *page* is a piece of a large object that is cached under a key of its own, and the object's
+ * *record* holds its headers, size and page size. A *fill* is one fetch from the origin, and a
+ * *page fill* is one that this file handles. Its *readers* are the client responses that it feeds.
+ * The bytes arrive from libcurl in a ring buffer, the *window*. A reader takes the latest bytes
+ * from there, and earlier ones from the store. All positions are offsets in the object.
+ * origin_page_fill.h describes each function.
  *
- * Problem: A direct download is one response, which the origin has authorised and versioned once.
- * The cache must deliver all of it at each reader's pace and store its pages, in a window that may
- * be smaller than a page, and whether or not the store accepts them.
+ * Problem: A download without a cache is one response, which the origin has authorised and
+ * versioned once. The cache must likewise deliver all of it, at each reader's pace, and also store
+ * its pages. It must do so in a window that may be smaller than a page, and whether or not the
+ * store accepts the pages.
  *
  * Method: The page fill handles one page at a time. At the start of a page it stops if no reader
- * wants more, pauses if it is too far ahead of its fastest reader, and otherwise chooses a window
- * and a plan. The window is a ring, and new bytes overwrite the oldest that are not needed. Needed
- * are bytes that the store has yet to take, unstored bytes that a reader has yet to read, and, for
- * up to HURRY_MS, bytes that the fastest reader has yet to read: sending them from the window is
- * cheaper than reading them back. A page fill that pauses between pages frees its window. If the
- * pause lasts, it also stores the pages that wait in its socket (gb_origin_fill_offload).
+ * wants more, and pauses if it is too far ahead of its fastest reader. Otherwise it chooses a
+ * window, and a *plan* (GB_ORIGIN_PLAN_*) for the page:
+ * - PUT collects the page in the window, and stores it with one put.
+ * - STREAM stores it in pieces, because it does not fit the window in one piece.
+ * - SKIP stores nothing, because the store has the page.
+ * - PASS only passes the bytes to the readers. They are *unstored*: the window has the only copy.
+ * Between pages the plan is NONE, and STOP ends the transfer.
+ *
+ * New bytes overwrite the oldest ones in the window that are not needed. Needed are bytes that the
+ * store has yet to take, unstored bytes that a reader has yet to read, and, for up to HURRY_MS,
+ * bytes that the fastest reader has yet to read: sending them from the window is cheaper than
+ * reading them back. A page fill that pauses between pages frees its window. If the pause lasts, it
+ * also *offloads*: it stores the pages that wait in its socket (gb_origin_fill_offload).
  *
  * Invariants: Each byte before window.stored is in the store, or was never going to be. The window
  * changes its size only between pages, and not while it holds unstored bytes for a reader. Only
@@ -29,15 +43,18 @@
 
 #define HURRY_MS 50
 
-/* Unread pages take this fraction of the store, so that page fills do not evict each other's. */
+/* The pages that all page fills have stored ahead of their readers may take 1/32 of the store, so
+ * that they are not evicted before they are read. */
 #define LEAD_DIVISOR    32u
-#define OFFLOAD_DIVISOR 8u /* the same with the pages that wait in their sockets */
+#define OFFLOAD_DIVISOR 8u /* while they offload, the limit is 1/8 */
 
 /* A reader wakes a paused page fill after this many bytes, or when it has caught up. */
 #define WAKE_BYTES (128 * GB_KIB)
 
 /* ---- readers -------------------------------------------------------------------------------- */
 
+/* Returns whether the fill is of no use to the reader: its response is private to another client,
+ * or the request has ended in anything but a page fill. */
 static bool is_failed_locked(const struct gb_origin_follower *reader)
 {
     const struct gb_origin_fill *fill = reader->fill;
@@ -46,6 +63,9 @@ static bool is_failed_locked(const struct gb_origin_follower *reader)
                                  fill->paging.role != GB_ORIGIN_ROLE_PAGE_FILL));
 }
 
+/* Returns where the reader can get the byte at `offset`. A byte that has left the window while its
+ * page is still being streamed counts as coming, because it is readable only once the page is
+ * stored. */
 static enum gb_origin_place find_place_locked(const struct gb_origin_follower *reader,
                                               uint64_t offset)
 {
@@ -73,6 +93,9 @@ static enum gb_origin_place find_place_locked(const struct gb_origin_follower *r
     return GB_ORIGIN_PLACE_COMING;
 }
 
+/* Records the bytes that a reader still needs, and returns the place of the first. If the reader
+ * has advanced enough, wakes a paused page fill on its *home*, the event loop that runs its
+ * transfer. */
 enum gb_origin_place gb_page_fill_want(struct gb_origin_follower *reader,
                                        struct gb_origin_span wanted)
 {
@@ -117,6 +140,8 @@ struct gb_origin_span gb_page_fill_span(const struct gb_origin_follower *reader)
     return span;
 }
 
+/* Returns whether a new reader could get all `missing` bytes from this page fill: the first has not
+ * passed yet, and is at most a few pages ahead. */
 static bool delivers_locked(const struct gb_origin_fill *fill, struct gb_origin_span missing)
 {
     const struct gb_page_fill *page_fill = &fill->paging.page_fill;
@@ -132,7 +157,8 @@ static bool delivers_locked(const struct gb_origin_fill *fill, struct gb_origin_
            missing.first <= latest + GB_PAGE_FILL_AHEAD_PAGES * fill->paging.record.page_bytes;
 }
 
-/* Earlier pages may have been stored since the caller looked. */
+/* Like delivers_locked, for a reader that has joined. Bytes that have left the window count too
+ * unless they are unstored, because their pages may have been stored since the caller looked. */
 bool gb_page_fill_delivers(const struct gb_origin_follower *reader, struct gb_origin_span missing)
 {
     struct gb_origin_fill *fill = reader->fill;
@@ -150,12 +176,13 @@ bool gb_page_fill_delivers(const struct gb_origin_follower *reader, struct gb_or
     return delivers;
 }
 
+/* Returns whether the page fill has ended, and has nothing for the reader that the store lacks. */
 bool gb_page_fill_is_spent(const struct gb_origin_follower *reader)
 {
     struct gb_origin_fill *fill = reader->fill;
     const struct gb_page_fill *page_fill = &fill->paging.page_fill;
     (void)pthread_mutex_lock(&fill->lock);
-    /* After a break, the window has the beginning of a page that the store lacks. */
+    /* If the transfer broke off, the window has the beginning of a page that the store lacks. */
     const uint64_t unstored_end =
         page_fill->plan == GB_ORIGIN_PLAN_PUT ? fill->window.received : page_fill->unstored.end;
     const bool is_spent = fill->audience.mailbox == GB_ORIGIN_MAILBOX_CLOSED &&
@@ -184,7 +211,9 @@ bool gb_page_fill_may_join(struct gb_origin_fill *fill, uint64_t record_id,
     return may_join;
 }
 
-/* Only the earliest will last: the readers of the others are about to leave them for it. */
+/* Joins an older page fill of the same object that will deliver the `missing` bytes. Returns the
+ * new reader, or NULL. Of several it chooses the oldest, because the readers of the others are
+ * about to move there too. */
 struct gb_origin_follower *gb_page_fill_follow_earlier(const struct gb_origin_follower *reader,
                                                        struct gb_origin_span missing)
 {
@@ -220,8 +249,9 @@ struct reader_demand {
     bool has_readers;
 };
 
-/* A reader's pace also counts the bytes that it was sent before it reached the page fill, so that
- * the origin's connection is not idle meanwhile. */
+/* Returns the combined demand of the readers. A fetch that no client reads (GB_ORIGIN_FOR_STORE)
+ * wants its whole range. A reader's pace also counts the bytes that it was sent before it reached
+ * the page fill, so that the origin's connection is not idle meanwhile. */
 static struct reader_demand find_demand_locked(const struct gb_origin_fill *fill)
 {
     const struct gb_page_fill *page_fill = &fill->paging.page_fill;
@@ -327,7 +357,8 @@ static void put_page(struct gb_origin_fill *fill)
     }
 }
 
-/* May run within gb_backend_stream_abort, so the page fill continues in a later step. */
+/* Handles the end of an aborted stream. It may run within gb_backend_stream_abort, so the page fill
+ * continues in a later step. */
 static void on_stream_gone(struct gb_stream *stream)
 {
     struct gb_origin_fill *fill = stream->arg;
@@ -352,7 +383,8 @@ static void on_stream_done(struct gb_stream *stream)
     gb_page_fill_advance(fill);
 }
 
-/* Other streams can last as long as their clients like, so the wait for one is limited. */
+/* Gives up storing a page whose stream is still waiting to open. It waits for other streams, which
+ * can last as long as their clients like. */
 static void on_open_timeout(struct gb_deadline *deadline)
 {
     struct gb_origin_fill *fill = GB_CONTAINER_OF(deadline, struct gb_origin_fill, stream.deadline);
@@ -414,7 +446,8 @@ static void pump_page(struct gb_origin_fill *fill)
 
 /* ---- beginning a page ----------------------------------------------------------------------- */
 
-/* Returns the plan for a page, except that GB_ORIGIN_PLAN_PUT stands for either way of storing. */
+/* Returns the plan for a page, except that GB_ORIGIN_PLAN_PUT stands for either way of storing. A
+ * page that is known to be damaged is stored again; `damaged` is its number plus one. */
 static enum gb_origin_plan choose_plan(struct gb_origin_fill *fill)
 {
     const struct gb_origin_record *record = &fill->paging.record;
@@ -483,8 +516,10 @@ static void on_closed_by_queue(struct gb_origin_pause *pause)
                          -ECANCELED);
 }
 
-/* Lets the admission queue close the page fill. The pause restarts when a reader has advanced: its
- * download has been admitted, and the origin might refuse a repair. */
+/* Reports the pause to the *admission queue*, where other requests wait for the origin. That queue
+ * may close a paused page fill to let one of them run. The pause counts from zero again when a
+ * reader has advanced, because an active download should not lose its source: the origin might
+ * refuse a second request for the rest. */
 static void wait_for_readers(struct gb_origin_fill *fill, struct reader_demand demand)
 {
     struct gb_page_fill *page_fill = &fill->paging.page_fill;
@@ -509,7 +544,8 @@ static uint64_t share_of_store(const struct gb_origin_fill *fill, unsigned divis
 static uint64_t find_lead_bytes(const struct gb_origin_fill *fill, struct reader_demand demand)
 {
     const uint64_t page_bytes = fill->paging.record.page_bytes;
-    /* A parallel page fill is far ahead as it is, and all that it fetches may be wasted. */
+    /* This page fill fetches a later range in parallel, and no reader has reached it yet. It is far
+     * ahead already, and all that it fetches may be wasted. */
     if (fill->request.purpose == GB_ORIGIN_FOR_SPEED &&
         demand.fastest == fill->paging.page_fill.body.first) {
         return page_bytes;
@@ -578,7 +614,8 @@ static bool begin_page(struct gb_origin_fill *fill)
         set_plan(fill, GB_ORIGIN_PLAN_STOP);
         return false;
     }
-    /* The lookup of the record has counted as the miss of the first page. */
+    /* Count a miss for the page. If the response is not to a request for pages, the lookup of the
+     * record has already counted as the miss of its first page. */
     if (plan == GB_ORIGIN_PLAN_PUT && fill->request.purpose != GB_ORIGIN_FOR_STORE &&
         (at > page_fill->body.first || fill->paging.wanted_end > 0)) {
         gb_count_get(fill->loop, page_key(fill));
@@ -631,6 +668,9 @@ static size_t make_space(struct gb_origin_fill *fill, size_t min_bytes)
     return space;
 }
 
+/* Takes body bytes from libcurl. Returns `len`, CURL_WRITEFUNC_PAUSE, or len + 1 to make libcurl
+ * end the transfer. After a pause libcurl offers the same bytes again, so `accepted` remembers how
+ * many of them have been taken. */
 size_t gb_page_fill_receive(struct gb_origin_fill *fill, const char *bytes, size_t len)
 {
     struct gb_page_fill *page_fill = &fill->paging.page_fill;
@@ -662,6 +702,8 @@ size_t gb_page_fill_receive(struct gb_origin_fill *fill, const char *bytes, size
     return len;
 }
 
+/* Continues after a reader, the store or the transfer has made progress. May resume or end the
+ * transfer. */
 void gb_page_fill_advance(struct gb_origin_fill *fill)
 {
     struct gb_page_fill *page_fill = &fill->paging.page_fill;

@@ -1,11 +1,32 @@
-/* Runs the attempts of a transaction. txn.h describes the method. */
+/*
+ * Drives a Redis transaction from its start to its end. A transaction is a function, its *body*,
+ * that reads and writes keys. One execution of the body is an *attempt*. An attempt keeps its
+ * writes in memory until it commits, so it can be discarded and repeated.
+ *
+ * The first attempt runs on the event loop, which must not block. So an attempt never waits there.
+ * If it lacks something, it records that in `status`, and the rest of its body has no effect.
+ * `conclude` then discards the attempt, waits for the missing resource (locks, memory, a worker
+ * thread, ...) and starts the next. For example, a command whose value is on disk ends with
+ * GB_TXN_NEEDS_WORKER, and is repeated on a worker. Repeats for conflicts, memory or pauses end
+ * after GB_TXN_TIMEOUT_MS.
+ *
+ * - `place` is where attempts run: on the loop, on a worker, on a worker for long jobs, or on a
+ *   cluster node in a *commit group* of transactions that commit together.
+ * - Writes that exceed one atomic batch are committed in *pieces*. After the first piece
+ *   (GB_TXN_IN_PIECES), the transaction can be neither repeated nor cancelled.
+ * - *Joined* transactions are further ones of the client's pipeline, which run in the same attempt.
+ * - `ops` has the steps that differ between a standalone server and a cluster node.
+ *
+ * `attempt`, `conclude` and the other steps return whether the transaction has ended. If it has
+ * not, a callback continues it later. txn.h describes the public functions.
+ */
 #include "base/assert.h"
 #include "base/clock.h"
 #include "base/macros.h"
 #include "server/txn/txn_internal.h"
 
-#define WRITERS 4u
-#define LOOP_NS 500000 /* see gb_txn_begin_limit */
+#define WRITERS 4u     /* transactions that may stream a long value into the store at once */
+#define LOOP_NS 500000 /* how long a script may run on the loop before it moves to a worker */
 
 void gb_txns_init(struct gb_txns *txns, const struct gb_txn_ops *ops)
 {
@@ -28,6 +49,8 @@ void gb_txns_fini(struct gb_txns *txns)
     (void)sem_destroy(&txns->writers);
 }
 
+/* These two end the attempt, unless it has ended already, so the first reason counts. They return
+ * false for the caller to pass on. */
 bool gb_txn_stop(struct gb_txn *txn, enum gb_txn_status status)
 {
     txn->status = gb_txn_is_running(txn) ? status : txn->status;
@@ -40,6 +63,8 @@ bool gb_txn_fail(struct gb_txn *txn, int error)
     return gb_txn_stop(txn, GB_TXN_FAILED);
 }
 
+/* Begins work of unknown length, such as a script, which calls gb_txn_check often. That check moves
+ * the transaction off the loop after LOOP_NS, and fails it on a worker after `limit_ms`. */
 void gb_txn_begin_limit(struct gb_txn *txn, int64_t limit_ms)
 {
     GB_ASSERT(txn->limit_ms == 0);
@@ -53,7 +78,8 @@ void gb_txn_begin_limit(struct gb_txn *txn, int64_t limit_ms)
 void gb_txn_end_limit(struct gb_txn *txn)
 {
     txn->limit_ms = 0;
-    /* The next attempt needs that kind of worker anyway. */
+    /* The work was interrupted to move to a worker. Its length is unknown, so choose a worker for
+     * long jobs at once. */
     if (txn->status == GB_TXN_NEEDS_WORKER && txn->place < GB_TXN_ON_LONG_WORKER) {
         txn->place = GB_TXN_ON_LONG_WORKER;
     }
@@ -74,6 +100,8 @@ bool gb_txn_check(struct gb_txn *txn)
     return gb_txn_is_running(txn);
 }
 
+/* Ends an attempt that runs at an earlier place than `place`, so that the next one runs there.
+ * Returns whether the attempt continues. */
 bool gb_txn_require(struct gb_txn *txn, enum gb_txn_place place)
 {
     if (gb_txn_is_running(txn) && txn->place < place && txn->mode != GB_TXN_IN_PIECES) {
@@ -83,6 +111,9 @@ bool gb_txn_require(struct gb_txn *txn, enum gb_txn_place place)
     return gb_txn_is_running(txn);
 }
 
+/* Lets a body that reads only one key do without its lock. Such a read could see half of a
+ * transaction that is in pieces, so this requires that as many of those have ended as have
+ * begun. */
 void gb_txn_expect_single_read(struct gb_txn *txn)
 {
     txn->attempt.pieces_ended = atomic_load(&txn->txns->pieces_ended);
@@ -104,6 +135,8 @@ bool gb_txn_lock_all(struct gb_txn *txn)
     return true;
 }
 
+/* A transaction in pieces cannot be repeated, so after a conflict it continues, and the caller
+ * repeats only its current step. Returns whether that is the case. */
 bool gb_txn_resume(struct gb_txn *txn)
 {
     if (txn->status != GB_TXN_CONFLICT || txn->mode != GB_TXN_IN_PIECES) {
@@ -134,6 +167,8 @@ void gb_txn_run_body(struct gb_txn *txn)
     GB_ASSERT(txn->limit_ms == 0);
 }
 
+/* Runs the body and commits. After GB_TXN_NEEDS_COMMIT the body has already run, and only the
+ * commit is left for the worker. */
 static void run_body(struct gb_txn *txn)
 {
     if (txn->status == GB_TXN_NEEDS_COMMIT) {
@@ -158,6 +193,7 @@ void gb_txn_restart_timeout(struct gb_txn *txn)
     txn->deadline_ms = 0;
 }
 
+/* Returns whether the time for repeats has passed. The first call starts that time. */
 static bool has_timed_out(struct gb_txn *txn)
 {
     if (txn->deadline_ms == 0) {
@@ -169,8 +205,8 @@ static bool has_timed_out(struct gb_txn *txn)
 static bool attempt(struct gb_txn *txn);
 static void on_memory_returned(struct gb_retry *retry);
 
-/* Waits until a node's store is current, and then repeats the attempt. Returns whether the
- * transaction has ended. */
+/* Waits for a *fence*: until a cluster node's store has every acknowledged write. Then repeats the
+ * attempt. */
 static bool attempt_after_fence(struct gb_txn *txn)
 {
     if (gb_txn_ops_of(txn)->await_fence(txn)) {
@@ -182,7 +218,9 @@ static bool attempt_after_fence(struct gb_txn *txn)
     return attempt(txn);
 }
 
-/* Acts on the status of an attempt. Returns whether the transaction has ended. */
+/* Acts on the status of an attempt. An attempt that is still running at this point has committed.
+ * Otherwise it is undone, and the transaction fails, waits, or is repeated at once. A transaction
+ * that has had to retry before and now has a conflict leaves the loop. Threads: the event loop. */
 static bool conclude(struct gb_txn *txn)
 {
     struct gb_loop *loop = txn->loop;
@@ -235,6 +273,7 @@ static bool conclude(struct gb_txn *txn)
     }
 }
 
+/* Runs an attempt on the loop, or submits it to its place. */
 static bool attempt(struct gb_txn *txn)
 {
     if (txn->place == GB_TXN_ON_LOOP) {
@@ -251,6 +290,8 @@ static bool attempt(struct gb_txn *txn)
     return false;
 }
 
+/* Takes the next step of a transaction that has waited. If that ends it, calls `done` and releases
+ * the hold on the loop that gb_txn_start has taken. */
 static void continue_with(struct gb_txn *txn, bool (*step)(struct gb_txn *txn))
 {
     struct gb_loop *loop = txn->loop;
@@ -287,6 +328,8 @@ static bool give_up(struct gb_txn *txn)
     return true;
 }
 
+/* gb_txn_check_memory returns 1 if another attempt would get further, 0 to keep waiting, or the
+ * error that ends the wait. */
 static void on_memory_returned(struct gb_retry *retry)
 {
     struct gb_txn *txn = GB_CONTAINER_OF(retry, struct gb_txn, memory_wait.retry);
@@ -303,6 +346,7 @@ static void on_retry_timer(struct gb_deadline *timer)
     continue_with(GB_CONTAINER_OF(timer, struct gb_txn, retry_timer), attempt);
 }
 
+/* Returns true if the transaction has ended at once. Otherwise `done` is called later. */
 bool gb_txn_start(struct gb_txn *txn)
 {
     txn->place = GB_TXN_ON_LOOP;

@@ -1,4 +1,22 @@
-/* Decodes, changes and encodes compact collections. compact.h describes the method. */
+/*
+ * Loads, changes and encodes a Redis hash, set or sorted set in the *compact* form, while one
+ * command works on it. In that form the collection is a single stored value: a version byte, and
+ * then one name-value *pair* for each member. A set's values are empty, and a sorted set's are
+ * 8-byte scores.
+ *
+ * One command may name very many members, so it must not go through all pairs for each of them. The
+ * pairs stay encoded in `bytes`, and each member has a *position* in the array `offsets`, which
+ * points to its pair. Setting a member appends a new pair and redirects the offset. Removing one
+ * sets its offset to 0, where no pair can begin. For example, removing the second of three members
+ * turns the offsets {1, 9, 20} into {1, 0, 20}. At the end, gb_compact_arrange closes such gaps,
+ * and gb_compact_encode copies the remaining pairs.
+ *
+ * The first few searches are linear. After that, a hash table (`slots`) finds positions by name.
+ *
+ * All memory belongs to the command's transaction. A failed allocation stops the transaction
+ * (gb_txn_is_running becomes false), and its work is discarded, so the functions here report no
+ * errors. compact.h describes each function.
+ */
 #include "server/redis/collection/compact.h"
 
 #include <stdlib.h>
@@ -7,8 +25,8 @@
 #include "base/hash.h"
 #include "server/redis/collection/level_cursor.h"
 
-#define LINEAR_SEARCHES 4u
-#define SPARE_POSITIONS 16u
+#define LINEAR_SEARCHES 4u   /* before the hash table is built; also limits the insertion sort */
+#define SPARE_POSITIONS 16u  /* so that a few new members need no larger array */
 #define SORTED_INTEGERS 512u /* Redis lists sets of up to this many integers in order */
 
 static void *allocate(struct gb_compact *collection, size_t bytes)
@@ -53,6 +71,7 @@ void gb_compact_close(struct gb_compact *collection)
 
 /* ---- members -------------------------------------------------------------------------------- */
 
+/* Decodes the pair at an offset. For offset 0, a removed member, the name is NULL. */
 static struct gb_pair pair_at(const struct gb_compact *collection, uint32_t offset)
 {
     struct gb_pair pair = {{0}, {0}};
@@ -83,6 +102,8 @@ static bool has_name(const struct gb_compact *collection, size_t position, struc
     return own.data != NULL && own.len == name.len && memcmp(own.data, name.data, name.len) == 0;
 }
 
+/* Returns the name's slot in the hash table, or the empty slot where it belongs, by linear probing.
+ * A slot holds a position plus one, and 0 if it is empty. */
 static uint32_t *find_slot(const struct gb_compact *collection, struct goblin_slice name)
 {
     for (uint64_t at = gb_hash_bytes(name, (uintptr_t)collection->slots) >> 1;; at++) {
@@ -93,6 +114,8 @@ static uint32_t *find_slot(const struct gb_compact *collection, struct goblin_sl
     }
 }
 
+/* Builds the hash table. It has about one and a half slots for each position that `offsets` can
+ * hold, so it never fills up. It is dropped when that array grows. */
 static void build_table(struct gb_compact *collection)
 {
     collection->slot_count = collection->offsets_capacity / 2 * 3 + 2;
@@ -109,6 +132,8 @@ static void build_table(struct gb_compact *collection)
     }
 }
 
+/* Returns the member's position, or GB_COMPACT_NONE. That is SIZE_MAX, which an empty slot's 0 less
+ * one also yields. */
 size_t gb_compact_find(struct gb_compact *collection, struct goblin_slice name)
 {
     if (collection->slots == NULL && ++collection->searches > LINEAR_SEARCHES) {
@@ -199,7 +224,8 @@ static int compare_integers(const void *left, const void *right, void *collectio
     return gb_order_i64(a, b);
 }
 
-/* Takes linear time for each member that is out of place. */
+/* Sorts a sorted set after a few changes. Takes linear time for each member that is out of
+ * place. */
 static void sort_by_insertion(struct gb_compact *zset)
 {
     for (size_t i = 1; i < zset->count; i++) {
@@ -212,6 +238,8 @@ static void sort_by_insertion(struct gb_compact *zset)
     }
 }
 
+/* Closes the gaps, sorts a sorted set by score and a small set of integers by value, and returns
+ * the encoded size with the version byte. */
 size_t gb_compact_arrange(struct gb_compact *collection, enum gb_redis_type type)
 {
     bool are_integers = type == GB_REDIS_SET && collection->count <= SORTED_INTEGERS;

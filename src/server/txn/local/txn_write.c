@@ -1,8 +1,30 @@
-/* Makes the write of one key of a transaction, wherever its value is. */
+/*
+ * Writes one key of a Redis transaction to the store of a standalone server: a put, a delete or a
+ * new expiry. A transaction keeps its writes aside while its commands run, and this file is part of
+ * the commit that follows.
+ *
+ * Other protocols, expiry and eviction change keys without the transaction's locks. So the write of
+ * a key that has been looked up carries a condition: the key must still have the version that the
+ * transaction has seen, or still be absent. If not, the transaction has a conflict and is repeated.
+ * A transaction that is too large for one atomic batch commits in *pieces*. It cannot be repeated
+ * after the first, so its later writes have no condition.
+ *
+ * The value of a put is in one of three places:
+ * - In memory. One goblin_put stores it.
+ * - In the *spool*, a temporary file. It is copied through a buffer, the *window*. If it exceeds
+ *   the window, it goes to a *writer*, the store's interface for writing a value in several calls.
+ * - In an *upload*: its bytes went to a writer as they arrived from the client, and only that
+ *   writer's commit remains.
+ *
+ * The event loop must not block, so a write there has `nowait`, and returns -EAGAIN if it needs a
+ * worker thread.
+ */
 #include "base/assert.h"
 #include "server/backend/backend_local.h"
 #include "server/txn/local/local_internal.h"
 
+/* Returns the options of the key's write, with its condition. If the transaction *defers*
+ * durability, a later flush provides that, and the write itself does not wait for the drive. */
 static struct goblin_put_options unordered_options(const struct gb_txn *txn,
                                                    const struct gb_txn_key *key)
 {
@@ -19,7 +41,8 @@ static struct goblin_put_options unordered_options(const struct gb_txn *txn,
     if (key->seen == GB_TXN_PRESENT) {
         options.condition = GOBLIN_IF_VERSION;
         options.if_version = key->info.version;
-        /* memcached's touch keeps the version, and must not be undone. */
+        /* memcached's touch changes the expiry but keeps the version, so the condition does not
+         * detect it. A put that leaves the expiry as it was must not undo such a touch. */
         if (key->write == GB_TXN_PUT && options.expires_ms == key->info.expires_ms) {
             options.condition |= GOBLIN_KEEP_EXPIRY;
         }
@@ -30,6 +53,9 @@ static struct goblin_put_options unordered_options(const struct gb_txn *txn,
     return options;
 }
 
+/* Adds GOBLIN_IN_ORDER, with which a crash keeps a write only if it keeps the earlier ordered ones.
+ * Pieces need that. So does a key with *parts*, the hidden objects that hold a large collection,
+ * which must not survive without them. */
 struct goblin_put_options gb_txn_options(const struct gb_txn *txn, const struct gb_txn_key *key)
 {
     struct goblin_put_options options = unordered_options(txn, key);
@@ -49,7 +75,8 @@ static int set_options(struct goblin_writer *writer, const struct goblin_put_opt
     return goblin_writer_set_condition(writer, options->condition, options->if_version);
 }
 
-/* Commits an upload that has its writer. That cannot be repeated after a conflict. */
+/* Commits an upload that has its writer. The commit consumes the bytes, so the transaction cannot
+ * be repeated, and a failed condition (a positive result) becomes the error GB_TXN_EBUSY. */
 static int commit_upload(struct gb_stream *stream, const struct goblin_put_options *options)
 {
     struct goblin_writer *writer = stream->writer;
@@ -63,7 +90,8 @@ static int commit_upload(struct gb_stream *stream, const struct goblin_put_optio
     return rc < 0 || rc == GOBLIN_OK ? rc : GB_TXN_EBUSY;
 }
 
-/* Sets *version as goblin_writer_commit does. Owns: the writer. */
+/* Copies the key's value to the writer, a window at a time, and commits it. Sets *version as
+ * goblin_writer_commit does. Owns: the writer. */
 static int fill_writer(struct gb_txn *txn, const struct gb_txn_key *key,
                        const struct goblin_put_options *options, struct goblin_writer *writer,
                        unsigned char *window, uint64_t *version)
@@ -85,12 +113,15 @@ static int fill_writer(struct gb_txn *txn, const struct gb_txn_key *key,
     return goblin_writer_commit(writer, version);
 }
 
+/* Stores a value that exceeds the window. There are two kinds of writer. An ordinary one competes
+ * with clients' uploads for the store's write buffers, its *write blocks*. A *copy*
+ * (goblin_writer_begin_copy) does not, but always has the default durability. */
 static int stream_value(struct gb_txn *txn, const struct gb_txn_key *key,
                         const struct goblin_put_options *options, unsigned char *window)
 {
     struct goblin *store = txn->loop->store;
     struct goblin_writer *writer = NULL;
-    uint64_t version = 0; /* with one, the value may be stored despite an error */
+    uint64_t version = 0; /* once it is set, the value may be stored despite an error */
     int rc = -ENOMEM;
     /* Only an ordinary writer can defer its durability. */
     if (options->durability == GOBLIN_DURABILITY_NONE) {
@@ -111,11 +142,14 @@ static int stream_value(struct gb_txn *txn, const struct gb_txn_key *key,
     return rc;
 }
 
+/* Workers hold this lock shared while they use write blocks. An upload that finds no free block
+ * takes it exclusively, and so gets a block before the next worker does. */
 static pthread_rwlock_t *copying_lock(const struct gb_txn *txn)
 {
     return &gb_local_of(txn->loop->backend)->copying;
 }
 
+/* Waits until the transaction may use a writer. Only a few may do so at a time. */
 void gb_txn_enter_writers(struct gb_txn *txn)
 {
     GB_ASSERT(txn->place != GB_TXN_ON_LOOP);
@@ -130,6 +164,8 @@ void gb_txn_leave_writers(struct gb_txn *txn)
     (void)sem_post(&txn->txns->writers);
 }
 
+/* Stores a value that is in memory. For a long one, goblin_put may use write blocks as a writer
+ * does. */
 static int put_whole(struct gb_txn *txn, const struct gb_txn_key *key,
                      const struct goblin_put_options *options, const void *data)
 {
@@ -166,6 +202,7 @@ static int put_spooled(struct gb_txn *txn, const struct gb_txn_key *key,
     return rc;
 }
 
+/* Stores the value from wherever it is. The kinds before GB_BYTES_SPOOLED are in memory. */
 static int put_value(struct gb_txn *txn, const struct gb_txn_key *key,
                      const struct goblin_put_options *options)
 {
@@ -182,6 +219,9 @@ static int put_value(struct gb_txn *txn, const struct gb_txn_key *key,
     return put_spooled(txn, key, options);
 }
 
+/* Makes the key's write, and returns the store's result. For a delete or a new expiry, an absent
+ * key counts as success, unless the condition required the version that the transaction has
+ * seen. */
 int gb_txn_write_key(struct gb_txn *txn, struct gb_txn_key *key)
 {
     struct goblin_put_options options = gb_txn_options(txn, key);
