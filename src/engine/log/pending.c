@@ -151,6 +151,10 @@ void gb_pending_add(struct gb_lane *lane, const void *key, size_t key_len, uint6
 {
     if (lane->store->options.kill_safe) {
         gb_shadows_add(lane, nowait);
+    } else if (atomic_load(&lane->store->exit.has_begun)) {
+        /* The process may end before the record is written. An entry would then make recovery drop
+         * the key's acknowledged value, so the change waits for the drive without one. */
+        gb_write_through_note_unprotected(lane);
     } else {
         add_hash(lane, key, key_len, sequence, nowait);
     }
