@@ -30,7 +30,7 @@ static void run_seeds(uint64_t first, uint64_t count, struct simrun_result *sum)
         sum->group_clears += result.group_clears;
         sum->read_only_opens += result.read_only_opens;
         sum->reads_of_old_values += result.reads_of_old_values;
-        sum->failed_listings += result.failed_listings;
+        sum->failed_saves += result.failed_saves;
         sum->crashes_in_sweeps += result.crashes_in_sweeps;
         sum->clears_in_sweeps += result.clears_in_sweeps;
         sum->operations_full += result.operations_full;
@@ -73,7 +73,7 @@ static void store__keeps_its_promises_through_fixed_crashes(void **state)
     assert_true(sum.group_clears > 0);
     assert_true(sum.read_only_opens > 0);
     assert_true(sum.reads_of_old_values > 0);
-    assert_true(sum.failed_listings > 0);
+    assert_true(sum.failed_saves > 0);
 }
 
 static void store__keeps_its_promises_of_batches_through_fixed_crashes(void **state)

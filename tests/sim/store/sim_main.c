@@ -95,7 +95,7 @@ static void add(struct simrun_result *sum, const struct simrun_result *one)
     sum->servers += one->servers;
     sum->group_clears += one->group_clears;
     sum->reads_of_old_values += one->reads_of_old_values;
-    sum->failed_listings += one->failed_listings;
+    sum->failed_saves += one->failed_saves;
     sum->crashes += one->crashes;
     sum->power_cuts += one->power_cuts;
     sum->clean_closes += one->clean_closes;
@@ -142,7 +142,7 @@ static int run_many(uint64_t first, uint64_t count, bool both)
                  sum.outages, sum.failed_opens, sum.recoveries, sum.damaged);
     (void)printf("%u seeds with a server's options, %u groups cleared, %u old values read through "
                  "pins, %u listings of changes failed\n",
-                 sum.servers, sum.group_clears, sum.reads_of_old_values, sum.failed_listings);
+                 sum.servers, sum.group_clears, sum.reads_of_old_values, sum.failed_saves);
     (void)printf("%" PRIu64 " operations on a full store, %u kills within a call, %" PRIu64
                  " batches without a wait\n",
                  sum.operations_full, sum.kills_in_calls, sum.batches_nowait);

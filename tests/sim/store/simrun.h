@@ -19,7 +19,7 @@ struct simrun_result {
     unsigned group_clears;
     unsigned read_only_opens;
     unsigned reads_of_old_values; /* through pins */
-    unsigned failed_listings;     /* of changes that could be neither saved nor written */
+    unsigned failed_saves;        /* of changes that could be neither saved nor written */
     unsigned crashes;
     unsigned kills_in_calls;
     unsigned crashes_in_sweeps; /* of cleared items */

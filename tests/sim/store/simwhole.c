@@ -57,11 +57,11 @@ bool simwhole_list_changes(struct simrun *run)
     }
     simrun_trace(run, "list changes: %d", rc);
     if (rc == -EIO && !simrun_dark(run) && simfaults_bearable(run)) {
-        return simrun_fail(run, "the listing of changes reports a write that could be repeated");
+        return simrun_fail(run, "saving the changes reports a write that could be repeated");
     }
     if (rc != GOBLIN_OK) {
         if (!simrun_dark(run)) {
-            run->result->failed_listings++;
+            run->result->failed_saves++;
         }
         return (rc == -ENOSPC && run->faults.was_full) || may_fail(run, "list changes", rc);
     }
