@@ -37,12 +37,12 @@
 
 /* ---- attempts ------------------------------------------------------------------------------ */
 
-/* Sets `buffer_limit_us`, the time for which the attempt may itself wait for the disk. `resumed` is
+/* Sets `disk_wait_us`, the time for which the attempt may itself wait for the disk. `resumed` is
  * the fetch whose call is being attempted, or NULL at a first attempt. */
 void gb_fetch_begin_attempt(struct gb_node *node, const struct gb_call *call)
 {
     bool may_wait = node->fetches.resumed != NULL || !gb_call_only_reads(call->kind);
-    node->fetches.buffer_limit_us = may_wait ? GB_SLICE_US : 0;
+    node->fetches.disk_wait_us = may_wait ? GB_SLICE_US : 0;
 }
 
 int gb_fetch_read(struct gb_node *node, struct goblin_slice key, const struct goblin_info *info,
@@ -65,13 +65,13 @@ int gb_fetch_read(struct gb_node *node, struct goblin_slice key, const struct go
         value->with_value == with_value) {
         return value->error;
     }
-    if (fetches->buffer_limit_us <= 0) {
+    if (fetches->disk_wait_us <= 0) {
         return GB_FETCH_INTERRUPTED;
     }
     int64_t began_us = gb_slice_now_us(node);
     int rc = gb_data_read(&node->data, key, with_value, put);
     int64_t took_us = gb_slice_now_us(node) - began_us;
-    fetches->buffer_limit_us -= took_us < RAM_READ_US ? 0 : took_us;
+    fetches->disk_wait_us -= took_us < RAM_READ_US ? 0 : took_us;
     return rc;
 }
 
@@ -121,7 +121,7 @@ void gb_fetch_postpone(struct gb_node *node, struct gb_call *call)
  * serve next, or NULL. Only calls that had arrived when the values were first used count, so that a
  * popular request cannot keep the fetch forever. A call's deadline less its timeout is its time of
  * arrival. */
-static struct gb_call *find_shadow(const struct gb_node *node, const struct gb_fetch *fetch)
+static struct gb_call *find_same_request(const struct gb_node *node, const struct gb_fetch *fetch)
 {
     if (fetch != node->fetches.list || !gb_call_only_reads(fetch->call->kind)) {
         return NULL;
@@ -143,13 +143,13 @@ static bool resume_call(struct gb_node *node, struct gb_fetch *fetch,
 {
     struct gb_fetches *fetches = &node->fetches;
     fetch->served_ms = fetch->served_ms != 0 ? fetch->served_ms : node->now_ms;
-    struct gb_call *shadow = find_shadow(node, fetch);
+    struct gb_call *same = find_same_request(node, fetch);
     fetches->resumed = fetch;
     bool taken = attempt(node, fetch->call);
     bool has_left = taken && fetches->resumed != NULL;
     fetches->resumed = NULL;
-    if (has_left && shadow != NULL) {
-        fetch->call = gb_route_remove(&fetches->long_calls, shadow);
+    if (has_left && same != NULL) {
+        fetch->call = gb_route_remove(&fetches->long_calls, same);
     } else if (has_left) {
         (void)gb_fetch_release(node, fetch);
     }

@@ -39,7 +39,7 @@ struct gb_fetches {
     size_t item_count;
 
     struct gb_fetch *resumed; /* the fetch whose call is being attempted, or NULL */
-    int64_t buffer_limit_us;  /* the time that the attempt may still wait for the disk itself */
+    int64_t disk_wait_us;     /* the time that the attempt may still wait for the disk itself */
 };
 
 #endif

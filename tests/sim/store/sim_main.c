@@ -141,7 +141,7 @@ static int run_many(uint64_t first, uint64_t count, bool both)
     (void)printf("%u outages, %u opens failed by one, %u recoveries checked, %u values damaged\n",
                  sum.outages, sum.failed_opens, sum.recoveries, sum.damaged);
     (void)printf("%u seeds with a server's options, %u groups cleared, %u old values read through "
-                 "pins, %u listings of changes failed\n",
+                 "pins, %u saves of changes failed\n",
                  sum.servers, sum.group_clears, sum.reads_of_old_values, sum.failed_saves);
     (void)printf("%" PRIu64 " operations on a full store, %u kills within a call, %" PRIu64
                  " batches without a wait\n",
