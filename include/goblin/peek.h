@@ -23,15 +23,24 @@
 extern "C" {
 #endif
 
-/* Fills `to`, which may be empty, with the bytes from `offset` of the value. `flags` is 0,
- * GOBLIN_GET_QUIET or GOBLIN_GET_AUXILIARY, and decides how the call is counted: as a get, not at
- * all, or only as an access of the object.
- * Returns: GOBLIN_OK; GOBLIN_MISS; GOBLIN_CHANGED for another version, or a shorter value.
- * Errors:  -EAGAIN if some of the bytes are not in RAM; GOBLIN_EKEY. */
+/* Copies `to.iov_len` bytes of the value, starting at `offset`, to `to.iov_base`. It copies all of
+ * them or none. With a length of 0, it only checks that the key still has this version, and that
+ * `offset` is not beyond the value's end.
+ *
+ * `flags` decides how the call is counted. With 0, it counts as a get in the store's statistics,
+ * and as an access of the object, which helps to keep the object cached. With GOBLIN_GET_AUXILIARY
+ * it counts only as an access, and with GOBLIN_GET_QUIET as neither.
+ * Returns: GOBLIN_OK; GOBLIN_MISS if the key is absent or has expired; GOBLIN_CHANGED if it has
+ *          another version, or if the value ends before the requested bytes do.
+ * Errors:  -EAGAIN if some of the bytes are not in RAM, so that a reader must get them;
+ *          GOBLIN_EKEY if the key is empty or too long. */
 GOBLIN_NODISCARD int goblin_peek(struct goblin *store, struct goblin_slice key, uint64_t version,
                                  uint64_t offset, struct iovec to, unsigned flags);
 
-/* Pins a value as goblin_pin does. Any one reader of the store may then use and free the pin.
+/* Pins the key's value if it has this `version` and is `size` bytes long, and stores the pin in
+ * *out. The pin is like one from goblin_pin (<goblin/reader.h>), but needs no get. The caller hands
+ * it to one reader of the store, whichever it likes, which reads through it and then frees it with
+ * goblin_unpin.
  * Returns: GOBLIN_OK; GOBLIN_MISS; GOBLIN_CHANGED for another version or size.
  * Errors:  -ENOMEM; GOBLIN_EKEY. */
 GOBLIN_NODISCARD int goblin_pin_version(struct goblin *store, struct goblin_slice key,

@@ -43,6 +43,8 @@ void gb_exit_register(struct goblin *store)
     (void)pthread_mutex_unlock(&lock);
 }
 
+/* Takes the store off the list, and writes nothing. By itself, this is for a store that is
+ * abandoned as if the process had been killed. */
 void gb_exit_forget(struct goblin *store)
 {
     if (!store->exit.is_registered) {
@@ -58,6 +60,8 @@ void gb_exit_forget(struct goblin *store)
     (void)pthread_mutex_unlock(&lock);
 }
 
+/* Takes the store off the list when goblin_close begins. The destructor no longer saves it after
+ * that, and another thread may call exit() during the close. So this writes the buffers first. */
 void gb_exit_unregister(struct goblin *store)
 {
     if (store->exit.is_registered) {
@@ -94,8 +98,10 @@ static int save_lane(struct gb_lane *lane)
     return gb_lane_written(lane, gb_lane_serial(lane));
 }
 
-/* Saves every lane, even after one has failed, and then makes the calls of goblin_group_clear
- * durable. An error can only be logged. `has_begun` keeps write-through from ending again. */
+/* Saves every lane, even after one has failed. If all succeed, it also saves the *group clears*
+ * that are not durable yet. A group clear (goblin_group_clear) deletes all objects of one key
+ * space, such as a Redis database, and is recorded in a file of its own instead of in a lane. An
+ * error can only be logged. `has_begun` keeps write-through from ending again. */
 static void save_store(struct goblin *store)
 {
     int error = 0;

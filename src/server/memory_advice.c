@@ -1,5 +1,6 @@
 /*
- * Makes the error of a store that lacks memory to open name a sufficient value of --memory.
+ * When the store cannot open because it has too little memory, its error message states how much it
+ * needs. This file converts that amount to the value that the operator must pass as --memory.
  *
  * The server gives the store only a part of --memory, and keeps the rest for itself, the network
  * and, in a cluster, replication. A store that asks for 900 MiB would thus mislead the operator,

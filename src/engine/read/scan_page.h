@@ -8,12 +8,16 @@
  *
  * Method: One walk of the index collects a *page*: the keys that come first in the rest of the
  * range. They are kept in a heap whose root is the last of them. When the page is too large, the
- * root is dropped, and from then on only keys before the root are added. Each page of a scan may be
- * larger than the one before, up to a share of the memory, so the number of walks does not grow
- * with the store.
+ * root is dropped, and from then on only keys before the new root are added.
  *
- * Invariants: A page has every key of the range up to the page's last key, if that key exists
- * throughout the walk. A page is empty only if the range is.
+ * Every page costs a walk of the whole index, so pages grow. The first has up to 16,384 keys, and
+ * each further one up to 8 times as many, until a page takes 1/32 of the store's memory. A store
+ * with more memory has more keys but also larger pages, and so needs about as many walks. A page is
+ * smaller if that much memory is not free.
+ *
+ * Invariants: A page has no gaps. If it ends with the key "m", it has every remaining key of the
+ * range up to "m", except perhaps those that were added or removed during the walk. A page is empty
+ * only if no key of the range remains.
  */
 #ifndef GB_ENGINE_SCAN_PAGE_H
 #define GB_ENGINE_SCAN_PAGE_H

@@ -63,8 +63,9 @@ static int load_shadow(const struct shadow_file *source, const struct gb_shadow_
     struct gb_segments *segments = &source->store->segments;
     struct gb_segment *segment =
         entry->slot < segments->count ? &segments->table[entry->slot] : NULL;
-    /* The salt is a random number in the segment's header that tells this use of the file from
-     * others. */
+    /* Ignore a shadow block whose segment has been freed or reused since. During recovery, a
+     * segment that holds records has the status SEALED, even if it was not finished. The *salt* is
+     * a random number in the segment's header that changes whenever the file is reused. */
     if (segment == NULL || segment->status != GB_SEGMENT_SEALED || segment->salt != entry->salt) {
         return 0;
     }
@@ -105,8 +106,11 @@ static int load_shadows(struct goblin *store, const struct gb_drive *drive)
             rc = load_shadow(&source, &entry);
         }
     }
-    /* The table also has the range of saved ordered changes (log/saved_order.h). It counts only if
-     * the system has not restarted since the range began. */
+    /* An *ordered change* is a numbered batch that recovery accepts only if it has the one before.
+     * The table also holds the first and last number of those that were saved (log/saved_order.h).
+     * A kill cannot have lost them, so recovery treats a missing one as damaged, and still accepts
+     * its successors. A power loss can lose them, so the numbers are used only if the system has
+     * not restarted since the first was saved. */
     const uint64_t first_saved = gb_load_le64(table + GB_SAVED_FIRST_AT);
     if (n == GB_BLOCK && first_saved != 0 && first_saved >= drive->boot.first_sequence &&
         store->pending.blocks.read_error == 0) {
@@ -192,7 +196,8 @@ static int merge_range(struct goblin *store, const struct gb_segment *segment,
 }
 
 /* Writes the overlay to the segment's file, and frees it. Returns 0 or an error. After an error the
- * overlay stays, and gets must not read those bytes from the file. */
+ * overlay stays in memory, and is charged to the memory budget. The file may then lack those bytes,
+ * so `written`, the offset up to which gets trust the file, is lowered to the overlay's start. */
 static int merge_overlay(struct goblin *store, struct gb_segment *segment)
 {
     int rc = 0;
@@ -225,7 +230,8 @@ static int empty_file(struct goblin *store, const struct gb_drive *drive)
     if (rc < 0) {
         return rc == -ENOENT ? 0 : rc;
     }
-    /* Truncating also works on a full file system that copies on write. */
+    /* On a full copy-on-write file system, even overwriting the table can fail for lack of space.
+     * Truncating the file still works there, and also removes the table. */
     if (ops->file_write(file, empty_table, sizeof(empty_table), 0) < 0) {
         rc = ops->file_truncate(file, 0);
     }

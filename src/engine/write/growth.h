@@ -3,8 +3,8 @@
  * the *reserve*, the last free files of the log, to deletes and garbage collection
  * (log/lane_reserve.h). But a change that adds neither objects nor bytes may use the reserve, so
  * that a full store can still be updated (ADR 16). For example, replacing a value of 100 bytes by
- * one of 80 may, but adding a key may not. A cache evicts to make space, so the rule does not apply
- * to it.
+ * one of 80 may, but adding a key may not. In a cache, no put is given the reserve in this way,
+ * because a cache evicts objects to make space instead.
  *
  * To measure a change, or an atomic batch of changes, zero a struct gb_growth and call
  * gb_growth_add for each record. Another writer may change the keys after they were measured, which
@@ -28,7 +28,8 @@ struct gb_growth {
 void gb_growth_add(struct gb_growth *growth, struct goblin *store, struct goblin_slice key,
                    const struct gb_record *record);
 
-/* Returns whether the store is no cache, and neither number of `growth` is positive. */
+/* Returns whether the measured changes may use the reserve, which requires that neither number of
+ * `growth` is positive. For a cache, it always returns false. */
 bool gb_growth_may_use_reserve(const struct gb_growth *growth, const struct goblin *store);
 
 /* Applies the rule to one put whose payload, the metadata and the value, has `size` bytes. */

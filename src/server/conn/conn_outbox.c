@@ -6,9 +6,10 @@
  *
  * Method: Each loop has an *outbox*, a list of connections with a reply to send. A connection joins
  * it instead of writing if its whole output is one block of memory and it does not use TLS. The
- * loop empties the outbox when it has handled all events of a poll, and after each other step that
- * produces replies. It then submits the replies together to the *send ring*, an io_uring ring
- * (send_ring.h).
+ * loop empties the outbox when it has handled all events of a poll, when it has flushed its lists
+ * of connections with pending output, and when it has saved changes for which replies were waiting.
+ * A full outbox is emptied at once. To empty it, the loop submits the replies together to the *send
+ * ring*, an io_uring ring (send_ring.h).
  *
  * Afterwards every connection is flushed as if it had never waited. That flush usually finds
  * nothing to do. Otherwise it handles what the ring has left: a full socket, an error, a reply that
@@ -23,15 +24,16 @@
 #include "base/assert.h"
 #include "server/conn/conn_internal.h"
 
-/* Returns whether the connection's output is one block of copied bytes that may be written now. The
- * second test excludes a connection whose *session*, the protocol's code for it, is producing a
- * longer response. That session needs the result of each write to pace itself. */
+/* Returns whether the connection's output is one block of copied bytes that may be written now. */
 static bool has_short_reply(const struct gb_conn *conn)
 {
     const struct gb_piece_out *piece = conn->main.first;
     if (piece == NULL || piece != conn->main.last || piece->len == 0) {
         return false;
     }
+    /* The *session*, the protocol's code for this connection, may be producing a longer response:
+     * it is sending a stored object, waiting for its output to drain, or still working on the
+     * request. It then needs the result of each write to pace itself. */
     if (conn->sends != NULL || conn->full || conn->stage == GB_CONN_WORKING) {
         return false;
     }
@@ -109,6 +111,9 @@ void gb_outbox_send(struct gb_loop *loop)
     outbox->count = 0;
 }
 
+/* Writes the connection's waiting reply now, with an ordinary send. It is called before a
+ * connection is closed, which would discard the reply. The connection stays in the outbox until
+ * gb_outbox_send releases it. */
 void gb_outbox_send_early(struct gb_conn *conn)
 {
     if (conn->is_in_outbox && has_short_reply(conn)) {

@@ -2,44 +2,56 @@
  * Divides the memory for the kernel's socket buffers among the sockets of a server.
  *
  * Each connection has a *slot*, which includes the memory for its smallest buffers. Memory that
- * belongs to no slot is *spare*. What one direction of a socket has beyond its slot is its
- * *allocation*. A receive *window* is the amount of data that a socket has offered to accept from
- * its peer. This file only does the accounting; loop/buffer_limit.h asks for allocations and
- * enforces them.
+ * belongs to no slot is *spare*. An *allocation* permits one direction of a socket to hold a number
+ * of bytes beyond its slot. It is reserved capacity, and counts whether or not data fills it. A TCP
+ * *window* is the amount of data that a receiver has offered to accept. This file only does the
+ * accounting; loop/buffer_limit.h requests allocations and enforces them.
  *
  * Problem: A transfer to a distant peer needs megabytes, but most of a small budget is promised to
  * slots. Peers that pause or stay idle keep what they were given, and the server cannot recognize
  * them in advance.
  *
- * Method: An allocation has two parts, which differ in who decides when they are freed.
- * - *Standing* bytes stay with an idle peer, so each socket gets few. Standing output cannot be
- *   taken back, so it comes only from the spare memory. A standing receive window can be taken
- *   back, at the cost of a retransmission, and is when new connections need the memory.
- * - *Moving* bytes are in flight and are freed by themselves, so they freely borrow the memory of
- *   unused slots.
+ * Method: An allocation has two parts. The caller states how much of each it wants.
+ * - *Moving* bytes are capacity for data in flight. For output, that is data which fits in the
+ *   peer's window, and so leaves even if the peer's application stops reading. For input, it is the
+ *   enlarged window of a running upload. This memory normally returns soon, so it may be borrowed
+ *   from unused slots.
+ * - *Standing* bytes are capacity that an idle peer can occupy indefinitely, so each socket gets
+ *   few. For output, they hold data that waits beyond the peer's window. Written data cannot be
+ *   taken back, so they come only from the spare memory. For input, they are a small window that
+ *   stays open while the peer sends nothing. The server shrinks such windows when new connections
+ *   need the memory, which may cost the peer a retransmission.
  *
  * An allocation is limited to a fraction of what the other allocations leave, and is sized again as
  * its transfer proceeds. With a fraction of 1/2, n busy transfers converge on 1/(n + 1) of the
  * memory each, and a new transfer starts with half as much.
  *
- * For example, a budget of 19 MiB with 810 slots has 3.2 MiB spare. One download may have 5 MiB in
- * flight. Any number of paused downloads keep 1.6 MiB together, and take no slot's memory.
+ * For example, 4 MiB are spare and the unused slots have 12 MiB. All allocations together may have
+ * 3/4 of those 16 MiB, which is 12 MiB. The moving bytes of one direction may have 6/8 of that, or
+ * 9 MiB, and a lone download gets half of those, 4.5 MiB. Any number of paused downloads keep at
+ * most 2 MiB together, half of the spare memory.
  *
- * Invariants: allocated_bytes is the sum of all allocations. No allocation grows beyond the bytes
- * that the kernel holds for it, unless all allocations and the open slots fit in the budget.
- * Standing output never exceeds half of the spare memory.
+ * Invariants: allocated_bytes is the sum of all allocations. An allocation grows only if all
+ * allocations and the slots in use then still fit in the budget. The one exception is data that the
+ * kernel holds already, which is always counted. Standing output never exceeds half of the spare
+ * memory.
  */
 #include "server/util/socket_budget.h"
 
 #include "base/assert.h"
 #include "base/bits.h"
 
-/* The fractions of the free memory that one allocation may have: a large one and a small one. */
+/* One allocation may have the *large fraction*, 1/2, of the free memory for its moving bytes. The
+ * *small fraction*, 1/32, is for standing output, and for moving bytes when memory is short. */
 #define MOVING_DIVISOR 2u
 #define SMALL_DIVISOR  32u
-#define BURST_WINDOWS  16u /* connections that may arrive before a listener's window can change */
+/* A new connection inherits its first receive window from the listening socket. The budget allows
+ * for a burst of this many connections before the server can reduce that window. */
+#define BURST_WINDOWS  16u
 
-/* Thresholds, in eighths of the limit on all allocations. */
+/* Thresholds, in eighths. level_of takes them of the limit on all allocations, and moving_level_of
+ * of that limit less all standing bytes. The first three names describe the use with level_of. The
+ * limits for relays and unreachable peers below reuse their numbers with moving_level_of. */
 enum level {
     LEVEL_GROWING = 2, /* standing receive windows grow up to this */
     LEVEL_KEPT = 3,    /* with more standing bytes, idle windows are taken back */
@@ -117,7 +129,8 @@ void gb_socket_budget_resize(struct gb_socket_budget *budget, enum gb_socket_dir
     const bool is_input = direction == GB_SOCKET_IN;
     const uint64_t other_input =
         budget->input_bytes - (is_input ? gb_socket_allocation_bytes(*allocation) : 0);
-    /* A standing receive window has already been announced to the peer, so it is granted whole. */
+    /* Standing input may take all that is left below windows_limit, and not just a fraction. It
+     * shrinks only if the caller wants less, because the peer already knows the window. */
     const uint64_t windows_limit = level_of(budget, LEVEL_HALF) + burst_bytes(budget);
     uint64_t standing;
     if (is_input) {
@@ -156,8 +169,9 @@ uint64_t gb_socket_budget_small_share(const struct gb_socket_budget *budget)
 
 /* Returns the moving bytes that a *relay* may have: an input that is read only as fast as another
  * peer takes it, such as a proxy's input from its origin. That input stays unread whenever the
- * other peer pauses. So relays get the same two fractions as any allocation, but of lower
- * thresholds, which leaves other input its large fraction. */
+ * other peer pauses, so relays must leave most of the memory to other input. Let M be the memory
+ * for moving bytes, and R the moving bytes of the other relays. A relay gets (2/8 M - R) / 2, or
+ * (3/8 M - R) / 32 if that is more. */
 uint64_t gb_socket_budget_relay_share(const struct gb_socket_budget *budget,
                                       struct gb_socket_allocation allocation)
 {
@@ -166,6 +180,9 @@ uint64_t gb_socket_budget_relay_share(const struct gb_socket_budget *budget,
                   left_of(moving_level_of(budget, LEVEL_KEPT), others) / SMALL_DIVISOR);
 }
 
+/* Returns whether a socket that already has `moving_bytes` of input may later serve as a relay. It
+ * would bring its large window along, so it and the present relays must fit in half of the memory
+ * for moving bytes. Otherwise the proxy does not reuse that connection to its origin. */
 bool gb_socket_budget_may_relay(const struct gb_socket_budget *budget, uint64_t moving_bytes)
 {
     return moving_bytes <=

@@ -1,20 +1,27 @@
 /*
- * Writes the file PENDING, which shows the open after a kill which objects it must drop, so that no
- * key returns to an older value. The file is an array of 16-byte *entries*, each a hash and a
- * sequence number. The kernel's page cache keeps it when the process dies, so most writes need no
- * sync.
+ * Writes the file PENDING. If the process is killed, the store's log lacks the latest changes, so
+ * recovery could bring back old values and evicted objects. PENDING shows recovery which objects to
+ * drop instead. The file is an array of 16-byte *entries*, each a hash and a sequence number. The
+ * kernel's page cache keeps it when the process dies, so most writes need no sync.
  *
  * A store appends records to several logs, its *lanes*, and every record gets a rising *sequence*
- * number. There are two main kinds of entry:
+ * number. There are four kinds of entry:
  * - An entry with the hash of a key notes a change that was acknowledged while its record was still
  *   in a buffer. Recovery drops the key if the log lacks that change.
- * - A lane's *watermark* covers evictions, most of which write no record. Recovery drops the lane's
- *   objects up to that sequence number. For example, the object written at 500 may be evicted only
- *   once the watermark is at least 500; otherwise it would return after a kill.
+ * - A lane's *overflow mark* shows that the lane ran out of entries, and overwrote one that was
+ *   still needed. Recovery then drops every object that the lost entry could have named.
+ * - A lane's *watermark* covers a cache's evictions, most of which write no record. Recovery drops
+ *   all of the lane's objects up to that sequence number, whether or not they were evicted. For
+ *   example, the object written at 500 may be evicted only once the watermark is at least 500;
+ *   otherwise it would return after a kill. Eviction proceeds from the oldest record, and first
+ *   rewrites the objects that are to stay, which gives them numbers above the watermark.
+ * - A lane's *replay watermark* makes recovery ignore the log's objects up to it, but not those in
+ *   a *checkpoint*, a saved copy of the index. It exists because releases up to 0.5 raised the
+ *   watermark past objects that they kept. An open that finds such objects after a clean close
+ *   turns the watermark into a replay watermark, so that a later kill does not drop them.
  *
- * A lane also has a *replay watermark*, which hides only records of the log, and not the objects of
- * a *checkpoint*, a saved copy of the index. Special hashes identify both kinds of watermark
- * (format/format_pending.h). pending_file.h describes the calls.
+ * Reserved hashes identify the last three kinds (format/format_pending.h). pending_file.h describes
+ * the calls.
  */
 #include "engine/core/files/pending_file.h"
 
@@ -46,9 +53,11 @@ void gb_pending_file_warn(struct goblin *store, int error)
     }
 }
 
-/* The hash is stored before the sequence number. If the process is killed between the two stores,
- * the entry has the new hash with the old number. At worst, recovery then drops the key that was
- * being changed. In the other order, it could drop the unrelated key of the old entry. */
+/* The hash must reach the file before the sequence number. gb_io_map_write guarantees that: it
+ * copies an aligned 16-byte entry into the mapped file with two volatile 8-byte stores, in order,
+ * or uses one system call if there is no mapping. A kill between the two stores leaves the new hash
+ * with the old number. At worst, recovery then drops the key that was being changed. In the other
+ * order, it could drop the unrelated key of the old entry. */
 int gb_pending_file_put(struct goblin *store, uint64_t index, uint64_t hash, uint64_t sequence)
 {
     struct gb_pending_list *pending = &store->pending;
@@ -63,8 +72,8 @@ int gb_pending_file_put(struct goblin *store, uint64_t index, uint64_t hash, uin
 
 /* ---- watermarks ------------------------------------------------------------------------------ */
 
-/* Writes a watermark to its entry. The watermarks follow the first GB_PENDING_OVERFLOW_MARKS
- * entries of the file. For a replay watermark, `lane` is the lane's number plus
+/* Writes a watermark to its entry. The file begins with GB_PENDING_OVERFLOW_MARKS overflow marks,
+ * and the watermarks follow them. For a replay watermark, `lane` is the lane's number plus
  * GB_PENDING_REPLAY_WATERMARKS. */
 static void put_watermark(struct goblin *store, unsigned lane, uint64_t sequence)
 {
@@ -99,8 +108,9 @@ void gb_pending_file_raise(struct goblin *store, unsigned lane, uint64_t sequenc
 /* Writes and syncs the watermarks that recovery has found or raised. */
 void gb_pending_file_put_watermarks(struct goblin *store)
 {
-    /* The file may come from a later state of the store than the log. Limit its watermarks, so that
-     * they do not cover objects that are stored from now on. */
+    /* If PENDING is newer than the log, a watermark may exceed the store's last sequence number.
+     * Lower it to that number. Otherwise new objects would get numbers below the watermark, and the
+     * next recovery would drop them. */
     uint64_t last_sequence = atomic_load(&store->sequence);
     for (unsigned lane = 0; lane < store->lane_count; lane++) {
         put_watermark(store, GB_PENDING_REPLAY_WATERMARKS + lane,
@@ -129,9 +139,10 @@ void gb_pending_file_sync_watermarks(struct goblin *store)
     }
 }
 
-/* The open file is on the store's first drive. This also makes a lane's watermark durable on
- * `drive`, so that it still hides the records there if the first drive is lost. Returns 0 or an
- * error. */
+/* A store may have several drives, and the other functions write only the PENDING on the first.
+ * This one writes and syncs a lane's watermark in the PENDING on `drive`, and creates that file if
+ * necessary. Recovery reads the files of all drives, so it finds the watermark even if the first
+ * drive is lost. Returns 0 or an error. */
 int gb_pending_file_persist_watermark(struct goblin *store, unsigned drive, unsigned lane)
 {
     const struct gb_io_ops *ops = store->io->ops;

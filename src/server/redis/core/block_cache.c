@@ -3,14 +3,19 @@
  * collections keep their members. collection/level_cursor.c looks here before it reads from the
  * drive.
  *
- * A hash table finds a block by its object, version and number, so a block is never outdated.
+ * A hash table finds a block by the 64-bit hash of its object's name, the object's version, and the
+ * block's number. A rewritten object has a new version, so a block is never outdated. The names
+ * themselves are not compared. A standalone store gives each write its own version, so two names
+ * with the same hash still differ in that. On a node of a Raft cluster, objects that are written
+ * together share a version, and only the hash distinguishes them.
+ *
  * Blocks are evicted by the CLOCK algorithm: a *step* takes the first block of a queue, and frees
  * it unless it has been read since its last step; then the block moves to the back.
  *
  * The cache has no memory of its own. It borrows *chunks* of 512 KiB, each with 31 blocks and their
- * headers. They come from the store, or on a node of a Raft cluster from the *network pool*, the
- * memory for connections. The store needs its memory for other uses too, so the cache leaves it a
- * *margin* of up to 4 MiB.
+ * headers. A standalone server borrows them from the store, which needs its memory for other uses
+ * too, so the cache leaves it a *margin* of up to 4 MiB. A node borrows them from the *network
+ * pool*, the memory for connections. It takes nothing from the store, and so checks no margin.
  *
  * A timer *ticks* every 100 ms, and makes steps for 1/300 of the blocks. Blocks that are not read
  * thus leave even if no new block needs their place. The timer also returns the chunks that are
@@ -195,7 +200,9 @@ static void grow(struct gb_block_cache *cache)
     }
 }
 
-/* Frees the newest chunk with its blocks, if there are more than `kept`. Returns whether it did. */
+/* Frees the newest chunk if there are more than `kept` chunks, and returns whether it did. Blocks
+ * in that chunk are evicted even if they are read often, and are not moved to other chunks. That is
+ * safe, because readers copy bytes out under the lock, and read the drive after a miss. */
 static bool shrink(struct gb_block_cache *cache, uint64_t kept)
 {
     (void)pthread_rwlock_wrlock(&cache->lock);
