@@ -38,7 +38,8 @@ passes 'a file of the proxy' includes src/server/origin/origin.h e2e_http_proxy
 refuses 'memcached with the proxy' missing includes src/server/origin e2e_memcached
 passes 'what everything uses' diff "$root/all" <(tests_of src/base)
 passes 'one script' diff <(printf '%s\n' e2e_http e2e_http_sync) <(tests_of tests/e2e/http/http.sh)
-passes 'a module of scripts' diff <(tests_of tests/e2e/http/) <(tests_of tests/e2e/http/proxy/rig.py)
+passes 'a module beside tests' diff <(tests_of tests/e2e/http/proxy/) <(tests_of tests/e2e/http/proxy/rig.py)
+passes 'a module below tests' diff <(tests_of tests/e2e/cluster/) <(tests_of tests/e2e/cluster/rig/nodes.py)
 # The tests of src/base and of the scripts belong to no other module.
 passes 'each test belongs to a module' diff <(grep -vE '^(base|checks)_' "$root/all") \
     <(tests_of bench src/{cli,cluster,engine,server})
