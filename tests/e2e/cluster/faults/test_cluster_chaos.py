@@ -204,11 +204,12 @@ def test_faults_under_load():
              .configure(ports, 'grpc', 'redis', 'redis-sentinel', leader_reads=leader_reads)
              for i in range(1, 6)]
     small = nodes[:SMALL_DISKS] if MAY_MOUNT else []
+    size_mib = max(128, 2 * rounds)  # the clients delete nothing, so the quota must grow with the run
     for node in small:
-        disks.mount(node, '144M')
+        disks.mount(node, f'{size_mib + 16}M')
     network = Network(nodes)
     for node in nodes:
-        node.init('--size=128M', *(f'--member={i}={at}' for i, at in network.addresses.items()))
+        node.init(f'--size={size_mib}M', *(f'--member={i}={at}' for i, at in network.addresses.items()))
         node.start()
     settle(nodes)
     load = Load(nodes, seed)
