@@ -57,7 +57,7 @@ const char *gb_gnuplot_colours(char text[GB_GNUPLOT_TEXT], const struct gb_gnupl
     static const char *const shades[] = {"8fd175", "00472f", "b5cc18"};
     static const char *const others[] = {"d55e00", "0072b2", "cc79a7", "e69f00", "56b4e9",
                                          "7b3294", "8c510a", "b2182b", "000080"};
-    static const char *const greys[] = {"999999", "444444", "c4c4c4"};
+    static const char *const greys[] = {"999999", "444444", "c4c4c4", "6e6e6e"};
     const struct gb_gnuplot_series *goblin = find_goblin(legend);
     size_t shade = 0;
     size_t other = 0;
