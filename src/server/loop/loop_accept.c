@@ -13,6 +13,8 @@
  * last slot. The loser keeps its socket unread, as the backlog would have, and retries.
  */
 #include <errno.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/eventfd.h>
@@ -36,6 +38,8 @@
 #define CAPACITY_WAIT_MS      64   /* longest wait for connections to age or close */
 #define PEAK_WAIT_MS          1000 /* longest wait for requests to return their memory */
 #define REFUSING_MS           10000
+#define REFUSAL_PAUSE_MS      8
+#define REFUSAL_ACK_MS        1000 /* time for a refused client to acknowledge a packet */
 
 /* An accepted socket that is being handed to another loop. */
 struct handoff {
@@ -267,6 +271,21 @@ static enum gb_capacity try_free_capacity(struct gb_acceptor *acceptor, enum gb_
     return capacity;
 }
 
+/* Returns whether a client may be refused now. If not, the acceptor has paused.
+ *
+ * The kernel keeps a page for each closed socket until the client acknowledges the close, and a
+ * refused socket has no slot that accounts for it. Refusing a whole backlog within one round trip
+ * would take megabytes. Clients that wait in the backlog are not charged to the server. */
+static bool take_refusal_turn(struct gb_acceptor *acceptor)
+{
+    struct gb_loop *loop = acceptor->loop;
+    if (gb_limits_take_refusal_turn(loop->limits, (int64_t)uv_now(&loop->uv))) {
+        return true;
+    }
+    pause_for(acceptor, REFUSAL_PAUSE_MS);
+    return false;
+}
+
 /* Refuses a client: through the protocol's `refuse_client` function if that takes the socket, and
  * otherwise by sending the fixed refusal text and closing. */
 static void refuse_client(struct gb_acceptor *acceptor, int fd, enum gb_limits_kind limit)
@@ -277,6 +296,8 @@ static void refuse_client(struct gb_acceptor *acceptor, int fd, enum gb_limits_k
     gb_metrics_add(loop->metrics, GB_METRICS_rejected, 1);
     set_stopped(acceptor, true);
     gb_retry_join(loop, &acceptor->retry, on_capacity);
+    /* By default, the kernel would keep the page of a vanished client for minutes. */
+    (void)setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &(int){REFUSAL_ACK_MS}, sizeof(int));
     if (entry->protocol->refuse != NULL && limit != GB_LIMITS_FILES) {
         const bool took_socket =
             entry->protocol->refuse(loop, entry->state, acceptor->listener, fd, limit);
@@ -342,6 +363,9 @@ static bool admit_socket(struct gb_acceptor *acceptor, int fd)
         }
         enum gb_capacity capacity = try_free_capacity(acceptor, limit);
         if (capacity == GB_CAPACITY_NONE && can_refuse(acceptor)) {
+            if (!take_refusal_turn(acceptor)) {
+                return false;
+            }
             acceptor->pending_fd = -1;
             refuse_client(acceptor, fd, limit);
             return true;
@@ -442,6 +466,9 @@ static void leave_in_backlog(struct gb_acceptor *acceptor, enum gb_limits_kind l
     }
     bool is_refused = false;
     if (limit == GB_LIMITS_FILES) {
+        if (!take_refusal_turn(acceptor)) {
+            return;
+        }
         is_refused = refuse_with_spare(acceptor);
     }
     if (!is_refused) {

@@ -26,6 +26,7 @@
 
 #define SHARE_MIN_BYTES    (64 * GB_KIB) /* lower bound of the default sizes for one transfer */
 #define REPORT_INTERVAL_MS 10000
+#define REFUSALS_AT_ONCE   128
 
 /* The maximum reserve of a listener, in connections. */
 #define RESERVE_MAX   32u
@@ -463,4 +464,19 @@ bool gb_limits_begin_refusal(struct gb_limits *limits, uint64_t bytes)
 void gb_limits_end_refusal(struct gb_limits *limits)
 {
     count_down(&limits->refusals);
+}
+
+/* Each refusal advances paced_until_ms by a millisecond, and that time may be only a limited
+ * distance ahead of the clock. */
+bool gb_limits_take_refusal_turn(struct gb_limits *limits, int64_t now_ms)
+{
+    int64_t until_ms = atomic_load_explicit(&limits->paced_until_ms, memory_order_relaxed);
+    while (until_ms < now_ms + REFUSALS_AT_ONCE) {
+        const int64_t next_ms = (until_ms > now_ms ? until_ms : now_ms) + 1;
+        if (atomic_compare_exchange_weak_explicit(&limits->paced_until_ms, &until_ms, next_ms,
+                                                  memory_order_relaxed, memory_order_relaxed)) {
+            return true;
+        }
+    }
+    return false;
 }

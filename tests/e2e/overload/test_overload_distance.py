@@ -21,6 +21,7 @@ import math
 import os
 import pathlib
 import select
+import signal
 import socket
 import time
 
@@ -423,6 +424,71 @@ def test_vanished_clients_slow_nobody():
             overload.links().cut(http.host)
         until(lambda: count_sockets_with_few_timeouts() == 0, "TCP to notice", TIMEOUT_S)
         expect_full_speed(site, site.plain(FAR)[:1], 1000000)
+
+
+def count_waiting(port):
+    """A listening socket has the state 0A, and its receive queue is its backlog."""
+    return sum(int(row[4].split(":")[1], 16) for row in sockets_of(port) if row[3] == "0A")
+
+
+@contextlib.contextmanager
+def without_free_slots():
+    with contextlib.ExitStack() as stack:
+        site = Server(stack, stack.enter_context(scratch("distance")),
+                      stack.enter_context(contextlib.closing(Container(32))))
+        site.start(*site.options())
+        count = 400  # more than the container has slots
+        for _ in range(count):
+            site.connect(site.plain()[1], [])
+        until(lambda: count_waiting(site.plain()[1].port) == 0,
+              "an empty backlog", TIMEOUT_S)
+        until(lambda: site.metric("rejected_total") > 0, "a refusal", TIMEOUT_S)
+        yield site
+
+
+def socket_bytes(site):
+    return site.container.sample(site.process.pid)["sockets"]
+
+
+@contextlib.contextmanager
+def backlog_of(site, host, count):
+    """Yields memcached clients that wait to be accepted. The server is stopped until the block ends."""
+    def count_established():
+        return sum(row[3] == "01" and row[PEER].startswith(peer) for row in sockets_of(port))
+
+    port, peer = site.plain()[1].port, socket.inet_aton(host)[::-1].hex().upper()
+    os.kill(site.process.pid, signal.SIGSTOP)
+    try:
+        with concurrent.futures.ThreadPoolExecutor(100) as pool:
+            clients = [site.stack.enter_context(client) for client in
+                       pool.map(lambda _: socket.create_connection((host, port), TIMEOUT_S), range(count))]
+        until(lambda: count_established() == count, "the handshakes", TIMEOUT_S)
+        yield clients
+    finally:
+        os.kill(site.process.pid, signal.SIGCONT)
+
+
+def test_a_crowd_is_refused_within_the_socket_budget():
+    """A closed socket holds a page of 4 KiB until its peer acknowledges the close."""
+    with without_free_slots() as site:
+        with backlog_of(site, FAR, 900) as clients:
+            before = socket_bytes(site)
+            site.container.watch(site.process.pid)
+        for client in clients:
+            with client.makefile("rb") as stream:
+                assert stream.read() == b"ERROR Too many open connections\r\n"
+        assert site.container.peaks["sockets"] - before / MIB < 2.5, site.container.peaks
+
+
+def test_refused_clients_that_vanish_keep_no_socket_memory():
+    with without_free_slots() as site:
+        host = far(10, 0, 99)
+        refused = site.metric("rejected_total")
+        with backlog_of(site, host, 200):
+            before = socket_bytes(site)
+            overload.links().cut(host)
+        until(lambda: site.metric("rejected_total") >= refused + 200, "the refusals", TIMEOUT_S)
+        until(lambda: socket_bytes(site) - before < 200_000, "the kernel to free the closed sockets", 20)
 
 
 def test_seeded_rounds():
