@@ -444,7 +444,9 @@ static void open_spare(const struct gb_acceptor *acceptor)
 static bool refuse_with_spare(struct gb_acceptor *acceptor)
 {
     struct gb_loop_internal *internal = acceptor->loop->internal;
-    if (internal->spare_fd < 0 || acceptor->listener->protocol->refuse == NULL) {
+    if (internal->spare_fd < 0 || acceptor->listener->protocol->refuse == NULL ||
+        !gb_limits_take_refusal_turn(acceptor->loop->limits,
+                                     (int64_t)uv_now(&acceptor->loop->uv))) {
         return false;
     }
     (void)close(internal->spare_fd);
@@ -466,9 +468,6 @@ static void leave_in_backlog(struct gb_acceptor *acceptor, enum gb_limits_kind l
     }
     bool is_refused = false;
     if (limit == GB_LIMITS_FILES) {
-        if (!take_refusal_turn(acceptor)) {
-            return;
-        }
         is_refused = refuse_with_spare(acceptor);
     }
     if (!is_refused) {

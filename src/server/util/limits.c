@@ -26,7 +26,13 @@
 
 #define SHARE_MIN_BYTES    (64 * GB_KIB) /* lower bound of the default sizes for one transfer */
 #define REPORT_INTERVAL_MS 10000
-#define REFUSALS_AT_ONCE   128
+
+/* A refused socket holds one page for about a round trip after its close. At the highest rate of
+ * refusals, their pages would fill the spare socket memory in REFUSALS_FILL_US. */
+#define REFUSED_BYTES     4096u
+#define REFUSED_PAGES_MIN 300u
+#define REFUSALS_FILL_US  300000u
+#define REFUSALS_BURST_US 128000
 
 /* The maximum reserve of a listener, in connections. */
 #define RESERVE_MAX   32u
@@ -466,14 +472,17 @@ void gb_limits_end_refusal(struct gb_limits *limits)
     count_down(&limits->refusals);
 }
 
-/* Each refusal advances paced_until_ms by a millisecond, and that time may be only a limited
+/* Each refusal advances paced_until_us by one interval, and that time may be only a limited
  * distance ahead of the clock. */
 bool gb_limits_take_refusal_turn(struct gb_limits *limits, int64_t now_ms)
 {
-    int64_t until_ms = atomic_load_explicit(&limits->paced_until_ms, memory_order_relaxed);
-    while (until_ms < now_ms + REFUSALS_AT_ONCE) {
-        const int64_t next_ms = (until_ms > now_ms ? until_ms : now_ms) + 1;
-        if (atomic_compare_exchange_weak_explicit(&limits->paced_until_ms, &until_ms, next_ms,
+    const uint64_t pages = gb_max(limits->sockets.spare_bytes / REFUSED_BYTES, REFUSED_PAGES_MIN);
+    const int64_t interval_us = (int64_t)(REFUSALS_FILL_US / pages);
+    const int64_t now_us = now_ms * 1000;
+    int64_t until_us = atomic_load_explicit(&limits->paced_until_us, memory_order_relaxed);
+    while (until_us < now_us + REFUSALS_BURST_US) {
+        const int64_t next_us = (until_us > now_us ? until_us : now_us) + interval_us;
+        if (atomic_compare_exchange_weak_explicit(&limits->paced_until_us, &until_us, next_us,
                                                   memory_order_relaxed, memory_order_relaxed)) {
             return true;
         }
