@@ -48,6 +48,7 @@ struct handoff {
     const struct gb_listener *listener;
     unsigned service;
     int fd;
+    struct gb_socket_allocation window; /* covers its input until that loop has opened it */
 };
 
 /* Passes an admitted socket to its protocol on this loop, or closes it if the loop is draining. */
@@ -65,11 +66,19 @@ static void serve_socket(struct gb_loop *loop, unsigned service, const struct gb
     entry->protocol->accept(loop, entry->state, listener, fd);
 }
 
+/* Makes the socket budget cover `bytes` of input beyond the slot of a socket in transit. */
+static void cover_window(struct handoff *handoff, uint32_t bytes)
+{
+    gb_socket_budget_resize(&handoff->loop->limits->sockets, GB_SOCKET_IN, &handoff->window,
+                            (struct gb_socket_allocation){.standing_bytes = bytes}, bytes);
+}
+
 /* Receives a socket from another loop, and releases the load reserved for it. */
 static void on_handoff(struct gb_post *post)
 {
     struct handoff *handoff = (struct handoff *)(void *)post;
     gb_loop_update_time(handoff->loop);
+    cover_window(handoff, 0);
     serve_socket(handoff->loop, handoff->service, handoff->listener, handoff->fd);
     atomic_fetch_sub_explicit(&handoff->loop->internal->load, 1, memory_order_relaxed);
     free(handoff);
@@ -110,6 +119,13 @@ static void assign_socket(struct gb_acceptor *acceptor, int fd)
         .service = acceptor->service,
         .fd = fd,
     };
+    /* The client can fill its first window while the other loop is delayed. A larger buffer than
+     * any first window is not ours to limit: that of a unix socket, or of an old kernel. */
+    const uint32_t buffer_bytes = gb_listen_buffer_bytes(fd, SO_RCVBUF);
+    const uint32_t slot_bytes = loop->limits->set.socket_bytes;
+    if (buffer_bytes > slot_bytes && buffer_bytes <= GB_SOCKET_FIRST_BYTES) {
+        cover_window(handoff, buffer_bytes - slot_bytes);
+    }
     atomic_fetch_add_explicit(&to->internal->load, 1, memory_order_relaxed);
     gb_loop_post(to, &handoff->post);
 }

@@ -1,13 +1,16 @@
 """Fixed loads in a small container that the random mixes of overload.py would rarely draw."""
 import collections
 import contextlib
+import ctypes
 import http.client
 import os
+import pathlib
 import re
 import socket
 import struct
 import subprocess
 import time
+import unittest
 
 from clients import CONTENT_BYTES, TIMEOUT_S, Client, Http, content
 from container import Container
@@ -16,6 +19,7 @@ from overload import (ANY_PORT, FAST, MISSES, STEP_S, STILL, STORES, Deployment,
                       command, forwarded_upload, large_upload, miss, repeated_field, request, slow_download)
 
 KERNEL_MIB = 4  # for threads, sockets and page tables, which a container is charged for too
+PTRACE_DETACH, PTRACE_SEIZE, PTRACE_INTERRUPT, WAIT_FOR_THREADS = 17, 0x4206, 0x4207, 0x40000000
 DATA_PACKETS_IN = 152  # the offset of tcpi_data_segs_in
 
 
@@ -80,6 +84,37 @@ def wave(site, behaviour, protocol, count):
                 client.step()
             time.sleep(STEP_S)
         yield
+
+
+@contextlib.contextmanager
+def stopped_thread(pid, name):
+    """Stops one thread of a child process, as a busy host may."""
+    ptrace = ctypes.CDLL(None).ptrace
+    thread, = (int(task.name) for task in pathlib.Path(f"/proc/{pid}/task").iterdir()
+               if (task / "comm").read_text().strip() == name)
+    if ptrace(PTRACE_SEIZE, thread, None, None) != 0:
+        raise unittest.SkipTest("ptrace is not permitted")
+    assert ptrace(PTRACE_INTERRUPT, thread, None, None) == 0
+    os.waitpid(thread, WAIT_FOR_THREADS)
+    try:
+        yield
+    finally:
+        ptrace(PTRACE_DETACH, thread, None, None)
+
+
+class TwoLoops(Deployment):
+    def options(self):
+        return [*super().options(), "--threads", "2"]
+
+
+def test_sockets_on_their_way_to_a_stalled_loop_fit_the_budget():
+    """Each client fills its first window before the loop that will serve it has seen the socket."""
+    with full_site(TwoLoops, 32, "empty") as site:
+        memcached = site.protocols()[2]
+        with stopped_thread(site.process.pid, "goblin-loop-1"):
+            with wave(site, command(b"get " + b"small " * 70000 + b"\r\n"), memcached, 600):
+                print("   ", site.container.peaks)
+                check_memory(site)
 
 
 def test_waves_fit_the_container():
