@@ -61,7 +61,8 @@ static int load_map(struct gb_slot_map **out, const char *path, struct goblin_er
 {
     struct gb_slot_map *map = calloc(1, sizeof(*map));
     if (map == NULL) {
-        return gb_explain_fail(error, -ENOMEM, "%s: %s", path, strerror(ENOMEM));
+        gb_explain_set(error, "%s: %s", path, strerror(ENOMEM));
+        return -ENOMEM;
     }
     const int rc = gb_slots_load(map, path, error);
     if (rc < 0) {
