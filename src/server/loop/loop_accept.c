@@ -292,10 +292,10 @@ static enum gb_capacity try_free_capacity(struct gb_acceptor *acceptor, enum gb_
  * The kernel keeps a page for each closed socket until the client acknowledges the close, and a
  * refused socket has no slot that accounts for it. Refusing a whole backlog within one round trip
  * would take megabytes. Clients that wait in the backlog are not charged to the server. */
-static bool take_refusal_turn(struct gb_acceptor *acceptor)
+static bool allow_refusal(struct gb_acceptor *acceptor)
 {
     struct gb_loop *loop = acceptor->loop;
-    if (gb_limits_take_refusal_turn(loop->limits, (int64_t)uv_now(&loop->uv))) {
+    if (gb_limits_allow_refusal(loop->limits, (int64_t)uv_now(&loop->uv))) {
         return true;
     }
     pause_for(acceptor, REFUSAL_PAUSE_MS);
@@ -379,7 +379,7 @@ static bool admit_socket(struct gb_acceptor *acceptor, int fd)
         }
         enum gb_capacity capacity = try_free_capacity(acceptor, limit);
         if (capacity == GB_CAPACITY_NONE && can_refuse(acceptor)) {
-            if (!take_refusal_turn(acceptor)) {
+            if (!allow_refusal(acceptor)) {
                 return false;
             }
             acceptor->pending_fd = -1;
@@ -461,8 +461,7 @@ static bool refuse_with_spare(struct gb_acceptor *acceptor)
 {
     struct gb_loop_internal *internal = acceptor->loop->internal;
     if (internal->spare_fd < 0 || acceptor->listener->protocol->refuse == NULL ||
-        !gb_limits_take_refusal_turn(acceptor->loop->limits,
-                                     (int64_t)uv_now(&acceptor->loop->uv))) {
+        !gb_limits_allow_refusal(acceptor->loop->limits, (int64_t)uv_now(&acceptor->loop->uv))) {
         return false;
     }
     (void)close(internal->spare_fd);

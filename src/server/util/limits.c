@@ -474,7 +474,7 @@ void gb_limits_end_refusal(struct gb_limits *limits)
 
 /* Each refusal advances paced_until_us by one interval, and that time may be only a limited
  * distance ahead of the clock. */
-bool gb_limits_take_refusal_turn(struct gb_limits *limits, int64_t now_ms)
+bool gb_limits_allow_refusal(struct gb_limits *limits, int64_t now_ms)
 {
     const uint64_t pages = gb_max(limits->sockets.spare_bytes / REFUSED_BYTES, REFUSED_PAGES_MIN);
     const int64_t interval_us = (int64_t)(REFUSALS_FILL_US / pages);

@@ -152,7 +152,7 @@ struct gb_limits {
     _Atomic int64_t quiet_until_ms[GB_LIMITS_KINDS];
     _Atomic int64_t watch_shortage_ms; /* when a watch last found no memory for its output */
     _Atomic int64_t refusing_until_ms; /* a client or a watch was refused shortly before this */
-    _Atomic int64_t paced_until_us;    /* see gb_limits_take_refusal_turn */
+    _Atomic int64_t paced_until_us;    /* see gb_limits_allow_refusal */
 };
 
 /* Initializes the limits, with defaults for a server whose total memory is `memory_bytes`. */
@@ -225,7 +225,7 @@ bool gb_limits_begin_refusal(struct gb_limits *limits, uint64_t bytes);
 void gb_limits_end_refusal(struct gb_limits *limits);
 /* Returns whether one more client may be refused now, and if so counts it. The rate follows the
  * spare memory of the socket budget, and is about 1,000 a second for the smallest budget. */
-bool gb_limits_take_refusal_turn(struct gb_limits *limits, int64_t now_ms);
+bool gb_limits_allow_refusal(struct gb_limits *limits, int64_t now_ms);
 
 /* Returns the memory that the output of watches must leave free for other calls. */
 uint64_t gb_limits_writer_bytes(const struct gb_limits *limits);
