@@ -36,7 +36,7 @@ static bool is_memory_available(struct gb_http_conn *conn)
     if (!gb_loop_take_reservation(conn->http->loop, bytes, GB_LIMITS_LEVEL_ORIGIN)) {
         return false;
     }
-    gb_loop_give_bytes(conn->http->loop, bytes);
+    gb_loop_give_fixed(conn->http->loop, bytes);
     return true;
 }
 

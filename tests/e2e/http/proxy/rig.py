@@ -123,11 +123,11 @@ class Rig(unittest.TestCase):
         response.body = response.read()
         return response
 
-    def poll(self, target, fields=None, method="GET", port=0):
+    def poll(self, target, fields=None, method="GET", port=0, body=None):
         """Like ask, but closes the connection, so that a long wait does not fill the server."""
         connection = http.client.HTTPConnection("127.0.0.1", self.ports[port], timeout=60)
         with contextlib.closing(connection):
-            connection.request(method, target, None, fields or {})
+            connection.request(method, target, body, fields or {})
             response = connection.getresponse()
             response.body = response.read()
         return response

@@ -298,6 +298,13 @@ class LittleMemory(Spooling):
             client.sendall(BODY[1000:100_000])
             self.expect_reply(client, b"same")
 
+    def test_uploads_return_the_memory_that_they_reserve(self):
+        """Their reservations add up to more than --memory."""
+        self.script(lambda o: o.reply(b"%d" % len(o.body())))
+        for _ in range(1500):
+            response = self.poll(self.path, method="POST", body=BODY[:20_000])
+            self.assertEqual((response.status, response.body), (200, b"20000"))
+
 
 class Bounded(Spooling):
     more = *PATIENT, "--response-spool", "2M", "--request-spool", "2M"
