@@ -540,6 +540,7 @@ static int destroy_server(struct gb_server *server)
     free(server->context.loops);
     gb_part_sweep_destroy(server->sweep);
     gb_origin_destroy(server->context.origin);
+    gb_limits_assert_unused(&server->limits);
     close_listeners(server);
     int rc = goblin_close(server->store);
     if (rc < 0 && server->log != NULL) {

@@ -102,6 +102,27 @@ void gb_limits_init(struct gb_limits *limits, const struct gb_limits_options *op
     };
 }
 
+void gb_limits_assert_unused(const struct gb_limits *limits)
+{
+    GB_DEV_ASSERT(limits->used_bytes == 0);
+    GB_DEV_ASSERT(limits->fixed_bytes == 0);
+    GB_DEV_ASSERT(limits->connection_bytes == 0);
+    GB_DEV_ASSERT(limits->watch_bytes[GB_LIMITS_WATCH_STATE] == 0);
+    GB_DEV_ASSERT(limits->watch_bytes[GB_LIMITS_WATCH_OUTPUT] == 0);
+    GB_DEV_ASSERT(limits->long_response_bytes == 0);
+    GB_DEV_ASSERT(limits->waiting_request_bytes == 0);
+    GB_DEV_ASSERT(limits->origin_pool_bytes == 0);
+    GB_DEV_ASSERT(limits->connections == 0);
+    GB_DEV_ASSERT(limits->watching == 0);
+    GB_DEV_ASSERT(limits->refusals == 0);
+    GB_DEV_ASSERT(limits->descriptors == 0);
+    GB_DEV_ASSERT(limits->waiters == 0);
+    GB_DEV_ASSERT(limits->sockets.allocated_bytes == 0);
+    GB_DEV_ASSERT(limits->sockets.relayed_bytes == 0);
+    GB_DEV_ASSERT(limits->sockets.lost_bytes == 0);
+    GB_DEV_ASSERT(!limits->overdrawn && !limits->edit_overdrawn);
+}
+
 /* All reserves together are at most a quarter of the connection slots and, but for the admin
  * listener's minimum, an eighth of the bytes. */
 void gb_limits_add_listener(struct gb_limits *limits, unsigned listener, bool is_admin)

@@ -159,6 +159,10 @@ struct gb_limits {
 void gb_limits_init(struct gb_limits *limits, const struct gb_limits_options *options,
                     uint64_t memory_bytes);
 
+/* Asserts, in a development build, that all memory and all slots have been given back. A leak of
+ * either would in time make the server refuse every client. Threads: after the loops have ended. */
+void gb_limits_assert_unused(const struct gb_limits *limits);
+
 /* Registers a listener by its number and recomputes the reserves. Threads: before the loops run. */
 void gb_limits_add_listener(struct gb_limits *limits, unsigned listener, bool is_admin);
 
