@@ -71,6 +71,7 @@ def full_site(kind, mib, store="full of keys"):
         site.prepare(STORES[store])
         site.container.watch(site.process.pid)
         yield site
+        site.process.stop()  # a development build then asserts that no memory has leaked
 
 
 @contextlib.contextmanager
