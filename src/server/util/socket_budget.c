@@ -221,9 +221,11 @@ struct gb_socket_allocation gb_socket_budget_idle_input(const struct gb_socket_b
 }
 
 /* Returns how many slots cannot take a connection now, because allocations have borrowed their
- * memory. */
+ * memory. New connections may use only half of the quarter that allocations_limit leaves: they stop
+ * when the allocations have 7/8 of what the open slots leave. The last eighth is for the kernel's
+ * bookkeeping, and for the sockets of clients that are waiting for a slot or being refused. */
 unsigned gb_socket_budget_lent_slots(const struct gb_socket_budget *budget)
 {
-    const uint64_t lent = left_of(load(&budget->allocated_bytes), budget->spare_bytes);
+    const uint64_t lent = left_of(load(&budget->allocated_bytes) / 7 * 8, budget->spare_bytes);
     return (unsigned)gb_min((lent + budget->slot_bytes - 1) / budget->slot_bytes, budget->slots);
 }

@@ -134,6 +134,20 @@ static void allocations_and_open_slots__always_fit_the_budget(void **state)
     assert_int_equal(limits.connections, SLOTS); /* every loan has come back */
 }
 
+/* Each client has filled its first window in the backlog, so its allocation cannot be refused. Only
+ * the admission of connections then keeps memory free for sockets that have no slot. */
+static void a_burst_with_full_windows__leaves_memory_for_refusals(void **state)
+{
+    (void)state;
+    for (unsigned i = 0; gb_limits_begin_connection(&limits, 0); i++) {
+        gb_socket_budget_resize(&limits.sockets, GB_SOCKET_IN, &allocations[i][GB_SOCKET_IN],
+                                (struct gb_socket_allocation){GB_SOCKET_FIRST_BYTES, 0},
+                                GB_SOCKET_FIRST_BYTES);
+    }
+    assert_in_range(limits.sockets.allocated_bytes + limits.connections * SLOT_BYTES,
+                    BUDGET_BYTES / 8 * 7, BUDGET_BYTES / 12 * 11);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -144,6 +158,7 @@ int main(void)
                                set_up),
         cmocka_unit_test_setup(paused_relays__leave_other_input_a_large_part, set_up),
         cmocka_unit_test_setup(allocations_and_open_slots__always_fit_the_budget, set_up),
+        cmocka_unit_test_setup(a_burst_with_full_windows__leaves_memory_for_refusals, set_up),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
