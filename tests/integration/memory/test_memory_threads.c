@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "base/rng.h"
+#include "engine/core/catalog/catalog.h"
 #include "engine/core/residency/residency_internal.h"
 #include "engine/core/store.h"
 #include "engine/maintenance.h"
@@ -350,6 +351,72 @@ static void grant__frees_its_bytes_although_an_earlier_deficit_is_gone(void **st
     store->budget.incoming -= bytes;
 }
 
+/* What the warmer does for one object: brings all its bytes into RAM, if there is memory. */
+static int restore_object(struct goblin *store, uint64_t i, uint32_t size)
+{
+    struct gb_key text;
+    const struct goblin_slice key = gb_key_at(&text, i);
+    struct gb_lookup lookup;
+    const struct gb_item *item = gb_catalog_lock(store, key.data, key.len, &lookup);
+    assert_non_null(item);
+    uint64_t sequence = atomic_load(&item->sequence);
+    gb_catalog_unlock(&lookup);
+    struct gb_promotion promotion;
+    int rc = gb_residency_restore(store, key, sequence, size, &promotion);
+    if (rc > 0) {
+        gb_pattern_fill(gb_promotion_bytes(store, &promotion), size, i, 0);
+        gb_residency_finish(store, &promotion);
+    }
+    return rc;
+}
+
+/* Leaves the objects in sealed blocks without resident bytes, as an open does. */
+static void cut_heads(struct goblin *store)
+{
+    const struct gb_demand cut_all = {.threshold = GB_THRESHOLD_MAX,
+                                      .min_heads = GB_MIN_HEADS_CUT_UNREAD};
+    uint32_t freed = 0;
+    (void)pthread_mutex_lock(&store->residency.lock);
+    while (gb_residency_step(store, &cut_all, &freed) != GB_STEP_NOTHING) {
+        gb_residency_release(store);
+    }
+    (void)pthread_mutex_unlock(&store->residency.lock);
+}
+
+enum { WARMED_KEYS = 4000, WARMED_EARLY = 2000, WARMED_BYTES = 10000 };
+
+/* A load makes the warmed blocks sparse, and reads some of their objects. Those survive in a hot
+ * block and the others in a cold one, so a walk may open two blocks while it frees one. */
+static void memory__holds_while_the_warmer_compacts(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    fixture->options.mode = GOBLIN_MODE_CACHE;
+    fixture->options.size_bytes = 256 * GB_MIB;
+    fixture->options.memory_bytes = 32 * GB_MIB;
+    gb_fixture_open(fixture);
+    struct goblin *store = fixture->store;
+    gb_maintenance_stop(store);
+    for (uint64_t i = 0; i < WARMED_KEYS; i++) {
+        assert_int_equal(gb_fixture_put(fixture, i, WARMED_BYTES, i), GOBLIN_OK);
+    }
+    cut_heads(store);
+    for (uint64_t i = 0; i < WARMED_EARLY; i++) {
+        assert_true(restore_object(store, i, WARMED_BYTES) >= 0);
+    }
+    for (uint64_t i = 0; i < WARMED_EARLY; i += 4) {
+        struct gb_key key;
+        assert_int_equal(goblin_delete(store, gb_key_at(&key, i), NULL), GOBLIN_OK);
+        gb_fixture_expect(fixture, i + 1, WARMED_BYTES, i + 1);
+    }
+    int rc = 0;
+    for (uint64_t i = WARMED_EARLY; rc >= 0 && i < WARMED_KEYS; i++) {
+        rc = restore_object(store, i, WARMED_BYTES);
+        assert_in_range(gb_fixture_stats(fixture).memory_used_bytes, 0,
+                        fixture->options.memory_bytes);
+    }
+    assert_int_equal(rc, -ENOMEM);
+}
+
 /* A cache whose keys alone are too many for its memory lets objects go; it never fails. */
 static void memory__lets_objects_go_where_keys_fill_it(void **state)
 {
@@ -397,6 +464,7 @@ int main(void)
         GB_ON_BOTH_PATHS(memory__holds_while_readers_hold_many_blocks),
         GB_ON_BOTH_PATHS(memory__is_exceeded_only_by_a_block_held_while_it_is_emptied),
         GB_ON_BOTH_PATHS(grant__frees_its_bytes_although_an_earlier_deficit_is_gone),
+        GB_ON_BOTH_PATHS(memory__holds_while_the_warmer_compacts),
         GB_ON_BOTH_PATHS(memory__lets_objects_go_where_keys_fill_it),
         GB_WITH_PACKED_INDEX(memory__lets_objects_go_where_keys_fill_it),
         GB_ON_BOTH_PATHS(open__refuses_memory_that_cannot_work),
