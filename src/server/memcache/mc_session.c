@@ -159,7 +159,8 @@ static bool stop_fetches(struct gb_mc_session *session)
     const bool deletes =
         change->kind == GB_CHANGE_DELETE || session->event.request.verb == GB_MC_MD;
     return origin == NULL || (!deletes && change->kind != GB_CHANGE_CLEAR) ||
-           gb_origin_purge_fills(origin, deletes ? change->key : GOBLIN_LITERAL(""), deletes,
+           gb_origin_purge_fills(origin, deletes ? change->key : GOBLIN_LITERAL(""),
+                                 deletes ? GB_ORIGIN_MATCH_KEY : GB_ORIGIN_MATCH_PREFIX,
                                  &session->purge.cutoff);
 }
 

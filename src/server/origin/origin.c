@@ -18,6 +18,7 @@
 #include "base/explain.h"
 #include "base/mapping.h"
 #include "base/rng.h"
+#include "proto/cache/origin_site.h"
 #include "proto/cache/origin_url.h"
 #include "server/origin/origin_head_reservation.h"
 #include "server/origin/origin_internal.h"
@@ -394,10 +395,26 @@ void gb_origin_unshare(struct gb_origin_fill *fill)
     (void)pthread_mutex_unlock(&fill->origin->lock);
 }
 
-bool gb_origin_invalidate_fills(struct gb_origin *origin, struct goblin_slice key, bool exact,
-                                struct gb_origin_cutoff *cutoff)
+static bool is_match(struct goblin_slice base, struct goblin_slice key, enum gb_origin_match match)
 {
-    /* The keys with a given prefix can be in any bucket. */
+    const char *text = base.data;
+    size_t start = 0;
+    if (match == GB_ORIGIN_MATCH_TARGET || match == GB_ORIGIN_MATCH_TARGET_PREFIX) {
+        start = gb_origin_site_len((struct gb_http_text){text, base.len});
+    }
+    const size_t end = start + key.len;
+    if (end > base.len || (key.len > 0 && memcmp(text + start, key.data, key.len) != 0)) {
+        return false;
+    }
+    return end == base.len || match == GB_ORIGIN_MATCH_PREFIX ||
+           match == GB_ORIGIN_MATCH_TARGET_PREFIX;
+}
+
+bool gb_origin_invalidate_fills(struct gb_origin *origin, struct goblin_slice key,
+                                enum gb_origin_match match, struct gb_origin_cutoff *cutoff)
+{
+    /* Only a whole key selects a bucket. */
+    const bool exact = match == GB_ORIGIN_MATCH_KEY;
     struct gb_origin_fill **bucket = exact ? gb_origin_bucket(origin, key) : origin->buckets;
     struct gb_origin_fill **end = exact ? bucket + 1 : bucket + GB_ORIGIN_BUCKETS;
     bool must_wait = false;
@@ -408,8 +425,7 @@ bool gb_origin_invalidate_fills(struct gb_origin *origin, struct goblin_slice ke
     for (; bucket < end; bucket++) {
         (void)atomic_fetch_add(&origin->epochs[bucket - origin->buckets], 1);
         for (struct gb_origin_fill *fill = *bucket; fill != NULL; fill = fill->entry.chain) {
-            if ((exact ? fill->request.base.len == key.len : fill->request.base.len >= key.len) &&
-                (key.len == 0 || memcmp(fill->request.base.data, key.data, key.len) == 0)) {
+            if (is_match(fill->request.base, key, match)) {
                 gb_origin_unshare_locked(fill);
                 atomic_store(&fill->entry.invalidated, true);
                 /* Wait for a commit, and for other writes only of fills older than the purge. */

@@ -93,11 +93,11 @@ void gb_origin_unshare(struct gb_origin_fill *fill);
 void gb_origin_unshare_locked(struct gb_origin_fill *fill);
 /* Removes the fill and drops the table's reference. Does nothing if it is not in the table. */
 void gb_origin_leave_table(struct gb_origin_fill *fill);
-/* Marks the fills whose base key is `key` (or, unless `exact`, begins with it) as *invalidated*:
- * they store nothing and accept no new followers. Returns true if the purge has to wait for a write
- * that one of them has begun (origin_claim.h). */
-bool gb_origin_invalidate_fills(struct gb_origin *origin, struct goblin_slice key, bool exact,
-                                struct gb_origin_cutoff *cutoff);
+/* Marks the fills whose base key matches `key` as *invalidated*: they store nothing and accept no
+ * new followers. Returns true if the purge has to wait for a write that one of them has begun
+ * (origin_claim.h). */
+bool gb_origin_invalidate_fills(struct gb_origin *origin, struct goblin_slice key,
+                                enum gb_origin_match match, struct gb_origin_cutoff *cutoff);
 /* Returns the table's bucket for the fills of all variants of `base`. */
 struct gb_origin_fill **gb_origin_bucket(struct gb_origin *origin, struct goblin_slice base);
 /* Returns whether the fill's response has been published. Threads: any. */

@@ -80,12 +80,20 @@ struct gb_origin_purge {
 int gb_origin_purge(struct gb_origin *origin, struct gb_loop *loop,
                     const struct gb_origin_purge *purge);
 
-/* Makes the fills of `key` (or, unless `exact`, of all keys that begin with it) store nothing. Call
- * it before deleting those keys. Returns false if one of the fills is already writing
- * (origin_claim.h); then call again after a pause.
+/* How a purge compares its key with those of fills. A *target* is a key without the scheme and host
+ * that --preserve-host puts at its start. */
+enum gb_origin_match {
+    GB_ORIGIN_MATCH_KEY,
+    GB_ORIGIN_MATCH_PREFIX,
+    GB_ORIGIN_MATCH_TARGET,
+    GB_ORIGIN_MATCH_TARGET_PREFIX,
+};
+
+/* Makes the fills that match `key` store nothing. Call it before deleting their keys. Returns false
+ * if one of the fills is already writing (origin_claim.h); then call again after a pause.
  * Threads: any. */
-bool gb_origin_purge_fills(struct gb_origin *origin, struct goblin_slice key, bool exact,
-                           struct gb_origin_cutoff *cutoff);
+bool gb_origin_purge_fills(struct gb_origin *origin, struct goblin_slice key,
+                           enum gb_origin_match match, struct gb_origin_cutoff *cutoff);
 /* Sleeps briefly; use it as a job's `run` for that pause. The fill's write needs a worker too, so a
  * worker must not block until the write has finished. */
 void gb_origin_purge_pause(struct gb_job *job);

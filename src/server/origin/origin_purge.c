@@ -137,7 +137,8 @@ static bool begin_purge(struct purge_state *state)
 {
     struct gb_loop *loop = state->home->loop;
     if (state->args.version == 0 && !state->args.keeps_key &&
-        gb_origin_invalidate_fills(state->home->origin, state->args.key, true, &state->cutoff)) {
+        gb_origin_invalidate_fills(state->home->origin, state->args.key, GB_ORIGIN_MATCH_KEY,
+                                   &state->cutoff)) {
         state->job = (struct gb_job){.run = gb_origin_purge_pause, .done = on_pause_done};
         gb_work_submit(loop->work, loop, &state->job);
         return false;
@@ -184,10 +185,10 @@ int gb_origin_purge(struct gb_origin *origin, struct gb_loop *loop,
     return result;
 }
 
-bool gb_origin_purge_fills(struct gb_origin *origin, struct goblin_slice key, bool exact,
-                           struct gb_origin_cutoff *cutoff)
+bool gb_origin_purge_fills(struct gb_origin *origin, struct goblin_slice key,
+                           enum gb_origin_match match, struct gb_origin_cutoff *cutoff)
 {
-    return !gb_origin_invalidate_fills(origin, key, exact, cutoff);
+    return !gb_origin_invalidate_fills(origin, key, match, cutoff);
 }
 
 void gb_origin_purge_pause(struct gb_job *job)

@@ -361,7 +361,7 @@ static void begin_bucket_purge(struct gb_job *job)
     struct gb_loop *loop = fill->loop;
     char key[GOBLIN_KEY_MAX];
     const struct goblin_slice prefix = {key, write_prefix(fill, key)};
-    *job = gb_origin_purge_fills(fill->origin, prefix, false, &fill->s3.cutoff)
+    *job = gb_origin_purge_fills(fill->origin, prefix, GB_ORIGIN_MATCH_PREFIX, &fill->s3.cutoff)
                ? (struct gb_job){.kind = GB_JOB_WALK, .run = purge_bucket, .done = on_bucket_purged}
                : (struct gb_job){.run = gb_origin_purge_pause, .done = begin_bucket_purge};
     gb_work_submit(loop->work, loop, job);

@@ -568,7 +568,8 @@ bool gb_http_origin_purge(struct gb_http_conn *conn)
     if (origin == NULL) {
         return true;
     }
-    if (!gb_origin_purge_fills(origin, purge.key, true, &conn->request.upload.cutoff)) {
+    if (!gb_origin_purge_fills(origin, purge.key, GB_ORIGIN_MATCH_KEY,
+                               &conn->request.upload.cutoff)) {
         gb_http_suspend(conn);
         gb_http_resume_after(conn, 1);
         return false;

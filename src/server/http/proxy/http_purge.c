@@ -205,6 +205,15 @@ static void on_pause_done(struct gb_job *job)
     start_purge((struct gb_http_purge *)(void *)job);
 }
 
+/* Returns how to find the fills of a purge that scans the store. */
+static enum gb_origin_match match_of(const struct gb_http_purge *purge)
+{
+    if (purge->scope.sites != SITES_ALL) {
+        return GB_ORIGIN_MATCH_PREFIX;
+    }
+    return purge->scope.by_prefix ? GB_ORIGIN_MATCH_TARGET_PREFIX : GB_ORIGIN_MATCH_TARGET;
+}
+
 /* Starts to purge the request's current key: by a scan for a prefix or for all sites, and otherwise
  * directly. */
 static void start_purge(struct gb_http_purge *purge)
@@ -218,7 +227,7 @@ static void start_purge(struct gb_http_purge *purge)
         /* Stop running fills from storing these keys. If one is already writing, retry later. */
         if (http->origin != NULL) {
             const bool are_stopped =
-                gb_origin_purge_fills(http->origin, prefix_of(purge), false, &purge->cutoff);
+                gb_origin_purge_fills(http->origin, key, match_of(purge), &purge->cutoff);
             if (!are_stopped) {
                 purge->job = (struct gb_job){.run = gb_origin_purge_pause, .done = on_pause_done};
                 gb_work_submit(http->loop->work, http->loop, &purge->job);

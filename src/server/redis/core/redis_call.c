@@ -106,8 +106,9 @@ void gb_redis_stop_fetches(struct gb_redis_call *call, struct goblin_slice name)
 {
     struct gb_txn *txn = call->txn;
     struct gb_origin *origin = txn->loop->context->origin;
+    const enum gb_origin_match match = name.len > 0 ? GB_ORIGIN_MATCH_KEY : GB_ORIGIN_MATCH_PREFIX;
     /* In pieces the attempt cannot be repeated, and the last writer wins. */
-    if (origin != NULL && !gb_origin_purge_fills(origin, name, name.len > 0, &call->peer->cutoff) &&
+    if (origin != NULL && !gb_origin_purge_fills(origin, name, match, &call->peer->cutoff) &&
         txn->mode != GB_TXN_IN_PIECES) {
         gb_txn_stop(txn, GB_TXN_NEEDS_PAUSE);
     }

@@ -202,6 +202,26 @@ class Hosts(Rig):
             self.assertEqual(self.purge(query), len(gone), query)
             self.assertEqual(self.cached(urls), [u for i, u in enumerate(urls) if i not in gone])
 
+    def test_the_purge_of_a_path_stops_only_its_own_fetches(self):
+        urls = [("a.example", "/f"), ("b.example", "/f"), ("a.example", "/fg"), ("a.example", "/h")]
+        purged = threading.Event()
+
+        def answer(o):
+            o.head(200, 2, "Cache-Control: max-age=600")
+            o.wfile.write(b"o")
+            purged.wait(60)
+            o.wfile.write(b"k")
+        self.script(answer)
+        for query, kept in ("url=/f", urls[2:]), ("prefix=/f", urls[3:]):
+            purged.clear()
+            self.purge("prefix=/")
+            responses = [self.begin(target, {"Host": host}) for host, target in urls]
+            self.purge(query)
+            purged.set()
+            self.assertEqual({response.read() for response in responses}, {b"ok"})
+            self.settle()
+            self.assertEqual(self.cached(urls), kept, query)
+
     def test_unsafe_requests_invalidate_their_own_host(self):
         urls = [(host, target) for host in ("a.example", "b.example") for target in ("/t", "/named")]
         for host, kept in ("a.example", urls[2:]), ("b.example", urls[:2] + urls[3:]):
