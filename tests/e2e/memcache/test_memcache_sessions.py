@@ -5,6 +5,7 @@ import pathlib
 import random
 import re
 import shutil
+import socket
 import struct
 import subprocess
 import time
@@ -101,6 +102,21 @@ def test_long_values_stream_and_their_errors_keep_the_connection():
             other.send(cut[:-1])
             other.close()
         assert client.binary(wire.packet(wire.GET, b'k'))[0].value == value[:300000] + value
+
+
+def test_a_value_that_is_cut_behind_an_unread_reply_ends_its_connection():
+    """The input ends while the value is being buffered. Later the server decides to stream it."""
+    with start('-I', '8m') as server:
+        client = server.connect()
+        expect(client.text(b'set long 0 0 %d\r\n%s\r\n' % (3 << 20, bytes(3 << 20))), [b'STORED'])
+        others = [server.connect() for _ in range(4)]
+        for other in others:
+            other.send(b'get long\r\nset k 0 0 70000\r\n' + bytes(4000))
+            other.socket.shutdown(socket.SHUT_WR)
+        time.sleep(0.3)
+        for other in others:
+            other.read(3 << 20)
+        until(lambda: client.stats()['curr_connections'] == '1', 'the connections to end')
 
 
 def test_statistics_are_true_and_start_again():
