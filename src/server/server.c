@@ -530,6 +530,9 @@ static int destroy_server(struct gb_server *server)
         replicated_ops(server)->stop(server->backend);
     }
     for (unsigned i = 0; i < server->loop_count; i++) {
+        gb_loop_abort_connections(server->context.loops[i]);
+    }
+    for (unsigned i = 0; i < server->loop_count; i++) {
         gb_loop_stop(server->context.loops[i]);
     }
     gb_work_destroy(server->work);

@@ -401,7 +401,9 @@ static void abort_stream(struct gb_edit_work *work, int error)
 /* Writes a window of the old value to the stream, unless the read failed or the object changed. */
 static void on_window_read(struct gb_edit_work *work, int result)
 {
-    if (work->changed || result == GOBLIN_MISS) {
+    if (gb_loop_is_stopping(work->loop)) {
+        abort_stream(work, -ECANCELED); /* its client is gone, and the copy may take long */
+    } else if (work->changed || result == GOBLIN_MISS) {
         abort_stream(work, GOBLIN_OK);
     } else if (result != GOBLIN_OK) {
         abort_stream(work, result);

@@ -371,7 +371,7 @@ static void on_busy(uv_idle_t *idle)
 static void close_handles(struct gb_loop *loop)
 {
     struct gb_loop_internal *internal = loop->internal;
-    GB_DEV_ASSERT(!internal->handles_closed && internal->handles == 0);
+    GB_DEV_ASSERT(!internal->handles_closed);
     internal->handles_closed = true;
     (void)pthread_mutex_lock(&internal->posts_lock);
     internal->ended = true;
@@ -409,8 +409,8 @@ static void before_sleep(uv_prepare_t *prepare)
     gb_loop_balance_loan(loop);
     gb_loop_accept_fit_windows(loop);
     /* A stopping loop ends once nothing can call into it any more. */
-    if (internal->stopping && internal->handles == 0 && atomic_load(&internal->jobs) == 0 &&
-        !has_posts(internal) && !internal->saving.due && !internal->saving.in_progress) {
+    if (internal->stopping && atomic_load(&internal->holds) == 0 && !has_posts(internal) &&
+        !internal->saving.due && !internal->saving.in_progress) {
         close_handles(loop);
         return;
     }
@@ -686,7 +686,16 @@ static void quiesce_posted(struct gb_post *post)
     uv_sem_post(&loop->internal->quiesced);
 }
 
-void gb_loop_quiesce(struct gb_loop *loop)
+static void abort_posted(struct gb_post *post)
+{
+    struct gb_loop *loop =
+        owner_of(post, offsetof(struct gb_loop_internal, quiesce_post))->async.data;
+    loop->internal->options.conns->abort_all(loop);
+    uv_sem_post(&loop->internal->quiesced);
+}
+
+/* Has the loop call `run`, and waits until that has posted the semaphore `quiesced`. */
+static void post_and_wait(struct gb_loop *loop, void (*run)(struct gb_post *post))
 {
     struct gb_loop_internal *internal = loop->internal;
     if (!internal->started) {
@@ -694,10 +703,20 @@ void gb_loop_quiesce(struct gb_loop *loop)
     }
     int rc = uv_sem_init(&internal->quiesced, 0);
     GB_ASSERT(rc == 0);
-    internal->quiesce_post.run = quiesce_posted;
+    internal->quiesce_post.run = run;
     gb_loop_post(loop, &internal->quiesce_post);
     uv_sem_wait(&internal->quiesced);
     uv_sem_destroy(&internal->quiesced);
+}
+
+void gb_loop_quiesce(struct gb_loop *loop)
+{
+    post_and_wait(loop, quiesce_posted);
+}
+
+void gb_loop_abort_connections(struct gb_loop *loop)
+{
+    post_and_wait(loop, abort_posted);
 }
 
 void gb_loop_stop(struct gb_loop *loop)
@@ -713,13 +732,24 @@ void gb_loop_stop(struct gb_loop *loop)
     }
 }
 
+bool gb_loop_is_stopping(const struct gb_loop *loop)
+{
+    return loop->internal->stopping;
+}
+
 void gb_loop_destroy(struct gb_loop *loop)
 {
     if (loop == NULL) {
         return;
     }
-    GB_DEV_ASSERT(!loop->internal->started && atomic_load(&loop->internal->jobs) == 0);
+    GB_DEV_ASSERT(!loop->internal->started && atomic_load(&loop->internal->holds) == 0);
     GB_DEV_ASSERT(loop->internal->released_bytes == 0 && loop->internal->retries.count == 0);
+    for (unsigned i = 0; i < loop->internal->service_count; i++) {
+        const struct gb_loop_service *service = &loop->internal->services[i];
+        if (service->protocol->destroy != NULL) {
+            service->protocol->destroy(loop, service->state);
+        }
+    }
     loop->internal->options.conns->destroy(loop);
     goblin_reader_destroy(loop->reader);
     int rc = uv_loop_close(&loop->uv);

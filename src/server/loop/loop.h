@@ -134,7 +134,7 @@ struct gb_loop {
  * Threads: any. */
 void gb_loop_post(struct gb_loop *loop, struct gb_post *post);
 
-/* Between these two calls the loop does not end. For work that may outlive its connection. */
+/* Between these two calls the loop does not end. Each connection and each job holds its loop. */
 void gb_loop_hold(struct gb_loop *loop);
 void gb_loop_release(struct gb_loop *loop);
 
@@ -290,9 +290,16 @@ void gb_loop_drain(struct gb_loop *loop);
  * loop's own. */
 void gb_loop_quiesce(struct gb_loop *loop);
 
-/* Closes all connections, and ends and joins the thread; the loop can then be destroyed.
- * Threads: any but the loop's own. */
+/* Closes all connections of a quiesced loop. Call it for all loops of a server before stopping the
+ * first, because a request may need another loop, or wait for memory that another loop's
+ * connections hold. Threads: any but the loop's own. */
+void gb_loop_abort_connections(struct gb_loop *loop);
+
+/* Closes all connections, waits for their requests, and joins the thread; the loop can then be
+ * destroyed. Threads: any but the loop's own. */
 void gb_loop_stop(struct gb_loop *loop);
+/* Returns whether gb_loop_stop is waiting for the loop's last work. Threads: the loop's own. */
+bool gb_loop_is_stopping(const struct gb_loop *loop);
 void gb_loop_destroy(struct gb_loop *loop);
 
 #endif

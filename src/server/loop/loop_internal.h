@@ -108,7 +108,7 @@ struct gb_loop_internal {
     struct gb_retry_queue retries;
     int64_t clocks_read_ms; /* libuv time when the clocks were last read */
 
-    _Atomic unsigned jobs; /* jobs submitted to workers whose `done` has not run */
+    _Atomic unsigned holds; /* see gb_loop_hold: connections, jobs and transactions */
     struct gb_trim trim;
     uint64_t released_bytes; /* fixed bytes that no account holds; see account.c */
     struct gb_post *deferred;
@@ -138,7 +138,6 @@ struct gb_loop_internal {
     struct gb_post stop_post;
     bool stopping;
     bool handles_closed;
-    unsigned handles; /* poll handles of connections, open or closing */
 };
 
 /* ---- loop_accept.c ------------------------------------------------------------------------- */

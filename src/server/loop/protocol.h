@@ -72,9 +72,13 @@ struct gb_protocol {
      * The loop itself drains the connections of conn/conn.h. May be NULL. */
     void (*drain)(struct gb_loop *loop, void *state);
 
-    /* Called when the loop ends: close everything that is still open and free the state. May be
-     * NULL. */
+    /* Called when the loop ends: close everything that is still open. The requests of closed
+     * connections may still be running afterwards. May be NULL. */
     void (*stop)(struct gb_loop *loop, void *state);
+
+    /* Called once the loop's thread has ended, to free state that those requests use. May be
+     * NULL. */
+    void (*destroy)(struct gb_loop *loop, void *state);
 };
 
 /* Returns the program's protocol with this name, a static object, or NULL if there is none. */

@@ -183,11 +183,11 @@ struct gb_work_counts gb_work_counts(struct gb_work *work)
 
 void gb_loop_hold(struct gb_loop *loop)
 {
-    atomic_fetch_add(&loop->internal->jobs, 1);
+    atomic_fetch_add(&loop->internal->holds, 1);
 }
 
 void gb_loop_release(struct gb_loop *loop)
 {
-    unsigned jobs = atomic_fetch_sub(&loop->internal->jobs, 1);
-    GB_ASSERT(jobs > 0);
+    unsigned holds = atomic_fetch_sub(&loop->internal->holds, 1);
+    GB_ASSERT(holds > 0);
 }

@@ -176,7 +176,7 @@ static void reload_files(struct gb_loop *loop, void *state)
 }
 
 /* Removes a loop's state from the shared list, and frees it. */
-static void stop_loop(struct gb_loop *loop, void *state)
+static void destroy_loop(struct gb_loop *loop, void *state)
 {
     (void)loop;
     struct gb_mc_loop *mc_loop = state;
@@ -205,5 +205,5 @@ const struct gb_protocol gb_memcache_protocol = {
     .start = start_loop,
     .accept = accept_socket,
     .reload = reload_files,
-    .stop = stop_loop,
+    .destroy = destroy_loop,
 };

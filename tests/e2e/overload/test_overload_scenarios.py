@@ -156,6 +156,21 @@ def test_appends_leave_memory_for_hits():
             check_service(site, True)
 
 
+class Impatient(TwoLoops):
+    def options(self):
+        return [*super().options(), "--drain-timeout", "10ms"]
+
+
+def test_a_stop_waits_for_the_appends_of_closed_connections():
+    """They wait for memory, the reader or a stream, so at times no worker has a job of theirs."""
+    with full_site(Impatient, 64, "empty") as site:
+        for number in range(100):
+            client = command(b"append large 0 0 1\r\nx\r\n")(site, site.protocols()[2], number)
+            site.stack.callback(client.close)
+            client.step()
+        until(lambda: site.metric("streams") > 0, "the first append")
+
+
 def test_small_allowances_wait_for_no_delayed_acknowledgement():
     """That would add 40 ms to every response after a connection's first."""
     with full_site(Deployment, 32, "empty") as site:
