@@ -24,6 +24,7 @@
 #include "server/loop/history.h"
 #include "server/loop/listen.h"
 #include "server/loop/loop.h"
+#include "server/loop/loop_control.h"
 #include "server/loop/work.h"
 #include "server/origin/origin_source.h"
 #include "server/server_internal.h"

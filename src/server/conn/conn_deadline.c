@@ -9,6 +9,7 @@
 #include <netinet/tcp.h>
 #include <sys/ioctl.h>
 
+#include "server/conn/conn_close.h"
 #include "server/conn/conn_internal.h"
 #include "server/loop/protocol.h"
 

@@ -4,7 +4,7 @@
 
 #include <pthread.h>
 
-#include "server/loop/loop.h"
+#include "server/loop/loop_control.h"
 #include "server/loop/retry.h"
 #include "server/loop/work.h"
 

@@ -24,6 +24,7 @@
 #include "base/assert.h"
 #include "base/clock.h"
 #include "base/macros.h"
+#include "server/loop/loop_control.h"
 #include "server/loop/protocol.h"
 #include "server/txn/txn_internal.h"
 #include "server/txn/txn_parts.h"
