@@ -531,7 +531,7 @@ static int destroy_server(struct gb_server *server)
         replicated_ops(server)->stop(server->backend);
     }
     for (unsigned i = 0; i < server->loop_count; i++) {
-        gb_loop_abort_connections(server->context.loops[i]);
+        gb_loop_abort(server->context.loops[i]);
     }
     for (unsigned i = 0; i < server->loop_count; i++) {
         gb_loop_stop(server->context.loops[i]);
@@ -544,7 +544,6 @@ static int destroy_server(struct gb_server *server)
     free(server->context.loops);
     gb_part_sweep_destroy(server->sweep);
     gb_origin_destroy(server->context.origin);
-    gb_limits_assert_unused(&server->limits);
     close_listeners(server);
     int rc = goblin_close(server->store);
     if (rc < 0 && server->log != NULL) {
@@ -556,6 +555,7 @@ static int destroy_server(struct gb_server *server)
     }
     gb_log_close(server->log);
     gb_history_destroy(server->context.history);
+    gb_limits_assert_unused(&server->limits);
     free(server);
     return rc;
 }

@@ -125,6 +125,7 @@ static void deliver_result(struct gb_post *post)
 {
     struct gb_edit_work *work = (struct gb_edit_work *)(void *)post;
     struct gb_edit *edit = work->edit;
+    gb_loop_release(work->loop);
     free(work->meta);
     free(work);
     edit->work = NULL;
@@ -566,6 +567,7 @@ int gb_local_edit(struct gb_backend *backend, struct gb_loop *loop, struct gb_ed
     run_attempts(work);
     work->in_call = false;
     if (!work->finished) {
+        gb_loop_hold(loop); /* until deliver_result; not every edit has a connection */
         return GB_PENDING;
     }
     edit->work = NULL;

@@ -79,9 +79,15 @@ static void end_direct_write(struct gb_job *job);
 
 /* ---- the queue for writers ------------------------------------------------------------------ */
 
-/* Changes a stream's usage and updates the counters to match. */
+/* Changes a stream's usage and updates the counters to match. A counted stream holds its loop,
+ * because another loop may start it from the queue at any time. */
 static void set_usage_locked(struct gb_local *local, struct gb_stream *stream, uint8_t usage)
 {
+    if (stream->usage == USAGE_NONE && usage != USAGE_NONE) {
+        gb_loop_hold(stream->loop);
+    } else if (stream->usage != USAGE_NONE && usage == USAGE_NONE) {
+        gb_loop_release(stream->loop);
+    }
     if (stream->usage == USAGE_WAITING) {
         local->waiting--;
     }

@@ -39,7 +39,7 @@ int gb_grpc_check(const struct gb_grpc_options *options, struct goblin_error *er
     return rc;
 }
 
-static void stop(struct gb_loop *loop, void *state)
+static void destroy(struct gb_loop *loop, void *state)
 {
     (void)loop;
     struct gb_grpc_loop *loop_state = state;
@@ -65,7 +65,7 @@ static int start(struct gb_loop *loop, const void *options, void **state,
         rc = load_tls(&loop_state->tls, loop_state->options, error);
     }
     if (rc < 0) {
-        stop(loop, loop_state);
+        destroy(loop, loop_state);
         return rc;
     }
     *state = loop_state;
@@ -169,5 +169,5 @@ const struct gb_protocol gb_grpc_protocol = {
     .refuse = refuse_socket,
     .reload = reload,
     .drain = drain,
-    .stop = stop,
+    .destroy = destroy,
 };

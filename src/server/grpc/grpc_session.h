@@ -73,8 +73,8 @@ struct gb_grpc_reservations {
 
 struct gb_grpc_session {
     struct gb_conn *conn;
-    struct gb_grpc_loop *loop_state; /* must not be used once the connection is closed */
-    nghttp2_session *h2;             /* NULL once the connection is closed */
+    struct gb_grpc_loop *loop_state;
+    nghttp2_session *h2; /* NULL once the connection is closed */
     /* List of the calls whose stream is open. */
     struct gb_grpc_call *calls;
     unsigned call_count;  /* includes calls that are closed but still held */

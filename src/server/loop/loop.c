@@ -409,7 +409,7 @@ static void before_sleep(uv_prepare_t *prepare)
     gb_loop_balance_loan(loop);
     gb_loop_accept_fit_windows(loop);
     /* A stopping loop ends once nothing can call into it any more. */
-    if (internal->stopping && atomic_load(&internal->holds) == 0 && !has_posts(internal) &&
+    if (internal->may_end && atomic_load(&internal->holds) == 0 && !has_posts(internal) &&
         !internal->saving.due && !internal->saving.in_progress) {
         close_handles(loop);
         return;
@@ -637,9 +637,12 @@ static void drain_posted(struct gb_post *post)
     begin_drain(owner_of(post, offsetof(struct gb_loop_internal, drain_post))->async.data);
 }
 
-static void stop_posted(struct gb_post *post)
+/* Closes all connections and stops the protocols, unless that has been done. */
+static void abort_work(struct gb_loop *loop)
 {
-    struct gb_loop *loop = owner_of(post, offsetof(struct gb_loop_internal, stop_post))->async.data;
+    if (loop->internal->stopping) {
+        return;
+    }
     begin_drain(loop);
     loop->internal->options.conns->abort_all(loop);
     for (unsigned i = 0; i < loop->internal->service_count; i++) {
@@ -649,6 +652,13 @@ static void stop_posted(struct gb_post *post)
         }
     }
     loop->internal->stopping = true;
+}
+
+static void stop_posted(struct gb_post *post)
+{
+    struct gb_loop *loop = owner_of(post, offsetof(struct gb_loop_internal, stop_post))->async.data;
+    abort_work(loop);
+    loop->internal->may_end = true;
 }
 
 static void reload_posted(struct gb_post *post)
@@ -690,7 +700,7 @@ static void abort_posted(struct gb_post *post)
 {
     struct gb_loop *loop =
         owner_of(post, offsetof(struct gb_loop_internal, quiesce_post))->async.data;
-    loop->internal->options.conns->abort_all(loop);
+    abort_work(loop);
     uv_sem_post(&loop->internal->quiesced);
 }
 
@@ -714,7 +724,7 @@ void gb_loop_quiesce(struct gb_loop *loop)
     post_and_wait(loop, quiesce_posted);
 }
 
-void gb_loop_abort_connections(struct gb_loop *loop)
+void gb_loop_abort(struct gb_loop *loop)
 {
     post_and_wait(loop, abort_posted);
 }

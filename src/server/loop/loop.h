@@ -246,7 +246,7 @@ struct gb_loop_conn_hooks {
 /* Reads the store's clock; gb_loop.wall_ms lags behind it on a busy loop. Threads: any. */
 int64_t gb_loop_read_wall_ms(const struct gb_loop *loop);
 
-/* Returns whether gb_loop_stop is waiting for the loop's last work. Threads: the loop's own. */
+/* Returns whether the loop has closed its connections for good. Threads: the loop's own. */
 bool gb_loop_is_stopping(const struct gb_loop *loop);
 
 #endif

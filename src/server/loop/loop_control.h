@@ -2,7 +2,7 @@
  * The functions with which a server creates, starts and stops its event loops (loop.h).
  *
  * A stop has three stages, and each is done for all loops before the next: gb_loop_quiesce,
- * gb_loop_abort_connections and gb_loop_stop.
+ * gb_loop_abort and gb_loop_stop.
  */
 #ifndef GB_SERVER_LOOP_CONTROL_H
 #define GB_SERVER_LOOP_CONTROL_H
@@ -53,12 +53,12 @@ void gb_loop_drain(struct gb_loop *loop);
  * loop's own. */
 void gb_loop_quiesce(struct gb_loop *loop);
 
-/* Closes all connections of a quiesced loop. Call it for all loops of a server before stopping the
- * first, because a request may need another loop, or wait for memory that another loop's
- * connections hold. Threads: any but the loop's own. */
-void gb_loop_abort_connections(struct gb_loop *loop);
+/* Closes all connections of a quiesced loop, and stops its protocols. Call it for all loops of a
+ * server before stopping the first, because a request may need another loop, or wait for memory or
+ * a stream that another loop holds. Threads: any but the loop's own. */
+void gb_loop_abort(struct gb_loop *loop);
 
-/* Closes all connections, waits for their requests, and joins the thread; the loop can then be
+/* Aborts the loop, waits for its remaining work, and joins the thread; the loop can then be
  * destroyed. Threads: any but the loop's own. */
 void gb_loop_stop(struct gb_loop *loop);
 void gb_loop_destroy(struct gb_loop *loop);

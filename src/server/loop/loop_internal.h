@@ -108,7 +108,7 @@ struct gb_loop_internal {
     struct gb_retry_queue retries;
     int64_t clocks_read_ms; /* libuv time when the clocks were last read */
 
-    _Atomic unsigned holds; /* see gb_loop_hold: connections, jobs and transactions */
+    _Atomic unsigned holds; /* work that may still call into the loop (gb_loop_hold) */
     struct gb_trim trim;
     uint64_t released_bytes; /* fixed bytes that no account holds; see account.c */
     struct gb_post *deferred;
@@ -136,7 +136,8 @@ struct gb_loop_internal {
     struct gb_post quiesce_post;
     uv_sem_t quiesced;
     struct gb_post stop_post;
-    bool stopping;
+    bool stopping; /* its connections are closed and its protocols stopped */
+    bool may_end;  /* and so are those of the other loops */
     bool handles_closed;
 };
 
