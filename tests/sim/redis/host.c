@@ -163,7 +163,7 @@ static bool is_busy(void)
             return true;
         }
     }
-    return atomic_load(&sim.loop->internal->jobs) > 0;
+    return atomic_load(&sim.loop->internal->holds) > 0;
 }
 
 void sim_host_serve(int64_t ms)
