@@ -382,7 +382,7 @@ class FewSlots(Crowd):
 
 
 class GivenConnections(Crowd):
-    more = *PATIENT, "--threads", "1", "--origin-connections", "5"
+    more = *PATIENT, "--threads", "1", "--origin-connections", "5", "--response-spool", "1M"
 
     def test_the_limit_includes_slow_downloads(self):
         clients = self.downloads(8)
