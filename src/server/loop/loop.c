@@ -699,13 +699,14 @@ static void quiesce_posted(struct gb_post *post)
 static void abort_posted(struct gb_post *post)
 {
     struct gb_loop *loop =
-        owner_of(post, offsetof(struct gb_loop_internal, quiesce_post))->async.data;
+        owner_of(post, offsetof(struct gb_loop_internal, abort_post))->async.data;
     abort_work(loop);
     uv_sem_post(&loop->internal->quiesced);
 }
 
 /* Has the loop call `run`, and waits until that has posted the semaphore `quiesced`. */
-static void post_and_wait(struct gb_loop *loop, void (*run)(struct gb_post *post))
+static void post_and_wait(struct gb_loop *loop, struct gb_post *post,
+                          void (*run)(struct gb_post *post))
 {
     struct gb_loop_internal *internal = loop->internal;
     if (!internal->started) {
@@ -713,20 +714,20 @@ static void post_and_wait(struct gb_loop *loop, void (*run)(struct gb_post *post
     }
     int rc = uv_sem_init(&internal->quiesced, 0);
     GB_ASSERT(rc == 0);
-    internal->quiesce_post.run = run;
-    gb_loop_post(loop, &internal->quiesce_post);
+    post->run = run;
+    gb_loop_post(loop, post);
     uv_sem_wait(&internal->quiesced);
     uv_sem_destroy(&internal->quiesced);
 }
 
 void gb_loop_quiesce(struct gb_loop *loop)
 {
-    post_and_wait(loop, quiesce_posted);
+    post_and_wait(loop, &loop->internal->quiesce_post, quiesce_posted);
 }
 
 void gb_loop_abort(struct gb_loop *loop)
 {
-    post_and_wait(loop, abort_posted);
+    post_and_wait(loop, &loop->internal->abort_post, abort_posted);
 }
 
 void gb_loop_stop(struct gb_loop *loop)

@@ -134,6 +134,7 @@ struct gb_loop_internal {
     struct gb_post reload_post;
     _Atomic bool reload_pending; /* reload_post is queued, so do not post it again (acq_rel) */
     struct gb_post quiesce_post;
+    struct gb_post abort_post;
     uv_sem_t quiesced;
     struct gb_post stop_post;
     bool stopping; /* its connections are closed and its protocols stopped */
