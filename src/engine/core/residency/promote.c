@@ -384,16 +384,18 @@ static int allocate_restored(struct goblin *store, const struct gb_item *item, u
         if (promotion->place == 0) {
             return 0; /* smaller objects may still fit */
         }
-    } else if (gb_arena_available(&store->arena) == 0) {
+    } else {
         /* The hand may have opened the cursor's block beyond the arena's limit. If warming filled
          * it, the next walk would open another, and the arena would grow without end. */
-        return -ENOMEM;
-    } else if (gb_cursor_fits(&store->arena, cursor, bytes) ||
-               renew_cursor(store, cursor, reserve)) {
+        if (gb_arena_available(&store->arena) == 0) {
+            return -ENOMEM;
+        }
+        if (!gb_cursor_fits(&store->arena, cursor, bytes) &&
+            !renew_cursor(store, cursor, reserve)) {
+            return -ENOMEM;
+        }
         promotion->place = gb_cursor_alloc(&store->arena, cursor, bytes);
         atomic_fetch_add(&gb_arena_block(&store->arena, promotion->place)->fillers, 1);
-    } else {
-        return -ENOMEM;
     }
     promotion->resident = resident;
     promotion->filled = 0;
