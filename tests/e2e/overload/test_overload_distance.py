@@ -285,9 +285,10 @@ def test_paused_relays_slow_no_miss():
         expect_quick_miss(site, "eager", 1000000)
 
 
-def paused_viewers_leave_their_windows(behaviour, fields, size, kind=DistantProxy):
-    """Viewers pause with open windows, in groups that each could take all memory for windows."""
-    with serving(128, kind=kind) as site:
+def paused_viewers_leave_their_windows(behaviour, fields, size):
+    """Viewers pause with open windows, in groups that each could take all memory for windows. With a
+    spool, their transfers would finish instead."""
+    with serving(128, kind=PacedProxy) as site:
         http, viewers = site.protocols()[0], []
         for group in range(2):
             for number in range(12):
@@ -301,7 +302,7 @@ def paused_viewers_leave_their_windows(behaviour, fields, size, kind=DistantProx
 
 
 def test_paused_relays_slow_no_relay():
-    paused_viewers_leave_their_windows("eager-private", {}, 2 * CONTENT_BYTES, PacedProxy)
+    paused_viewers_leave_their_windows("eager-private", {}, 2 * CONTENT_BYTES)
 
 
 def test_paused_runs_slow_no_miss():
