@@ -6,6 +6,7 @@
 #include <errno.h>
 
 #include <goblin/batch.h>
+#include <goblin/hit_ratio.h>
 #include <goblin/scan.h>
 
 #include "base/rng.h"
@@ -474,6 +475,11 @@ static void eviction_that_a_clear_overtakes__is_not_counted(void **state)
         gb_catalog_unlock(&lookup);
         assert_int_equal(gb_simstore_stats(sim).left_cleared + evictions(sim), 1);
         expect_objects(sim, 0);
+        expect_absent_for_reads(sim, 0);
+        struct goblin_hit_report report;
+        goblin_hit_report(sim->store, &report);
+        assert_int_equal(report.misses_memory, 0);
+        assert_int_equal(report.misses_deleted, 1);
     }
 }
 

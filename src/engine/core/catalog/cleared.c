@@ -21,13 +21,16 @@ void gb_cleared_fini(struct gb_cleared *cleared)
     (void)pthread_mutex_destroy(&cleared->sweep.lock);
 }
 
-/* Records the cause for later misses of the key. */
-static void note_departure(struct goblin *store, struct goblin_slice key)
+void gb_cleared_note_departure(struct goblin *store, uint64_t hash)
 {
-    uint64_t hash = gb_index_hash(store->index, key.data, key.len);
     gb_miss_causes_record(&store->evictions.miss_causes, hash, GB_MISS_CAUSE_CLEARED);
     gb_key_sample_leave(&store->evictions.sample, hash,
                         &(struct gb_departure){.cause = GB_ABSENCE_DELETED});
+}
+
+static void note_departure(struct goblin *store, struct goblin_slice key)
+{
+    gb_cleared_note_departure(store, gb_index_hash(store->index, key.data, key.len));
 }
 
 /* ---- the clear ------------------------------------------------------------------------------- */

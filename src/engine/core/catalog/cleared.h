@@ -111,6 +111,8 @@ void gb_cleared_publish(struct goblin *store, struct gb_keypages *old_tree);
 /* Frees the old tree, and starts the sweep. */
 void gb_cleared_finish(struct goblin *store, struct gb_keypages *old_tree);
 
+/* Records a clear as the cause of later misses of the key with this hash. */
+void gb_cleared_note_departure(struct goblin *store, uint64_t hash);
 /* Removes a found item if it is cleared or a leftover. Returns whether it was. */
 bool gb_cleared_remove_locked(struct goblin *store, struct gb_locked *locked,
                               const struct gb_item *item);

@@ -155,7 +155,12 @@ bool gb_evict_forget_locked(struct goblin *store, struct gb_locked *locked,
         gb_miss_causes_record(&store->evictions.miss_causes, hash, GB_MISS_CAUSE_DELETED);
     }
     gb_key_sample_leave(&store->evictions.sample, hash, &departure);
-    return gb_catalog_remove_locked(store, locked, item);
+    bool existed = gb_catalog_remove_locked(store, locked, item);
+    if (!existed) {
+        /* A clear has overtaken the removal, and the cause above may have replaced the clear's. */
+        gb_cleared_note_departure(store, hash);
+    }
+    return existed;
 }
 
 void gb_evict_locked(struct goblin *store, struct gb_locked *locked, const struct gb_item *item,
