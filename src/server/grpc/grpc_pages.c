@@ -52,6 +52,16 @@ void gb_grpc_pages_cancel(struct gb_grpc_page *page)
 
 /* ---- memory -------------------------------------------------------------------------------- */
 
+/* Returns the margin of a short page. A watch keeps the lowest one until it has sent a page or is
+ * known to need a long one, however often its read was refused. */
+static enum grpc_page_margin short_margin(const struct gb_grpc_page *page)
+{
+    if (!page->has_sent && page->min_bytes <= SHORT_PAGE_BYTES) {
+        return FIRST_MARGIN;
+    }
+    return SHORT_MARGIN;
+}
+
 static uint64_t spare_bytes(const struct gb_limits *limits, enum grpc_page_margin margin)
 {
     return gb_limits_share(limits, GB_SHARE_EVENTS) +
@@ -88,7 +98,7 @@ bool gb_grpc_pages_has_memory(const struct gb_grpc_page *page)
     const struct gb_limits *limits = loop->limits;
     const size_t bytes = gb_max(SHORT_PAGE_BYTES, page->min_bytes);
     const size_t encoded = bytes + bytes / 8;
-    const uint64_t spare = spare_bytes(limits, page->reads == 0 ? FIRST_MARGIN : SHORT_MARGIN);
+    const uint64_t spare = spare_bytes(limits, short_margin(page));
     if (is_alone(page) && bytes > GB_GRPC_PAGE_BYTES && page->call->failed_sends == 0) {
         return true;
     }
@@ -109,7 +119,6 @@ bool gb_grpc_pages_end(struct gb_grpc_page *page, size_t bytes)
     pages_of(page->call)->reading[page->queue]--;
     page->state = GB_GRPC_PAGE_IDLE;
     page->queue = GB_GRPC_PAGES_LATER;
-    page->reads++;
     /* Long values tend to follow each other. */
     page->min_bytes = !fits || bytes > GB_GRPC_PAGE_BYTES ? bytes : 0;
     return fits;
@@ -149,8 +158,7 @@ static bool admit_next(struct gb_grpc_pages *pages)
         if (reading > 0) {
             return false;
         }
-        bool fits = reserve(page, gb_max(SHORT_PAGE_BYTES, page->min_bytes),
-                            page->reads == 0 ? FIRST_MARGIN : SHORT_MARGIN);
+        bool fits = reserve(page, gb_max(SHORT_PAGE_BYTES, page->min_bytes), short_margin(page));
         bytes = fits || is_alone(page) ? SHORT_PAGE_BYTES : 0;
     }
     if (bytes == 0) {

@@ -26,7 +26,7 @@ struct gb_grpc_page {
     enum { GB_GRPC_PAGE_IDLE, GB_GRPC_PAGE_QUEUED, GB_GRPC_PAGE_READING } state;
     enum gb_grpc_page_queue queue;
     TAILQ_ENTRY(gb_grpc_page) link;
-    uint64_t reads;   /* that have ended */
+    bool has_sent;    /* the watch sets it when it has sent a page */
     size_t min_bytes; /* what its first key is known to need */
     size_t reserved_bytes;
 };

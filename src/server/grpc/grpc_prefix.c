@@ -260,6 +260,7 @@ static void process_page(struct gb_grpc_call *call, const struct gb_kv_response 
     }
     gb_grpc_buffer_destroy(call->loop, watch->last_key);
     watch->last_key = key;
+    watch->page.has_sent = true;
     if (key == NULL) {
         watch->phase = SYNCED;
         call->on_tick = send_heartbeat;

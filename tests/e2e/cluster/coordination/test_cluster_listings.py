@@ -53,6 +53,17 @@ def expect_listing(watcher, values):
     raise AssertionError('the stream has ended')
 
 
+def expect_listings_beside_writers(prefix, values):
+    """A burst of long writes keeps the node busy, so that it refuses a listing's first read."""
+    until('unread pages', lambda: metric(node, 'goblin_server_network_bytes') > 2_000_000)
+    for _ in range(10):
+        with ThreadPoolExecutor(8) as pool:
+            writes = [pool.submit(node.request, 'PUT', '/busy', bytes(900_000)) for _ in range(16)]
+            expect_listing(watch(prefix), values)
+        for write in writes:
+            assert write.result()[0] in (201, 204), write.result()
+
+
 def a_crowd_is_served(prefix, count, size):
     """The pages of all need several times the network memory, and none is read at first."""
     values = fill(prefix, count, size)
@@ -60,6 +71,7 @@ def a_crowd_is_served(prefix, count, size):
     crowd = [watch(prefix) for _ in range(60)]
     expect_listing(watch('few-' + prefix), few)
     expect(node.request('PUT', '/beside-' + prefix, bytes(100_000))[0], 201)
+    expect_listings_beside_writers('few-' + prefix, few)
     with ThreadPoolExecutor(len(crowd)) as pool:
         list(pool.map(lambda watcher: expect_listing(watcher, values), crowd))
 
