@@ -417,6 +417,17 @@ static bool may_resume(struct gb_acceptor *acceptor)
     return capacity == GB_CAPACITY_FREED;
 }
 
+/* Returns whether the process can open a descriptor. */
+static bool has_free_descriptor(void)
+{
+    const int fd = eventfd(0, EFD_CLOEXEC);
+    if (fd < 0) {
+        return false;
+    }
+    (void)close(fd);
+    return true;
+}
+
 static void on_capacity(struct gb_retry *retry)
 {
     struct gb_acceptor *acceptor = GB_CONTAINER_OF(retry, struct gb_acceptor, retry);
@@ -430,7 +441,13 @@ static void on_capacity(struct gb_retry *retry)
         }
     }
     /* Refused clients do not wait in the backlog, so no accept will show that capacity is back. */
-    if (acceptor->stopped && can_refuse(acceptor) && !acceptor->lacks_files) {
+    if (acceptor->stopped && acceptor->lacks_files) {
+        if (has_free_descriptor()) {
+            set_stopped(acceptor, false);
+        } else {
+            (void)uv_timer_start(&acceptor->retry_timer, on_retry_timer, RETRY_MS, 0);
+        }
+    } else if (acceptor->stopped && can_refuse(acceptor)) {
         if (exceeded_limit(acceptor) != GB_LIMITS_KINDS) {
             gb_retry_join(acceptor->loop, retry, on_capacity);
             return;

@@ -340,6 +340,26 @@ def test_a_refusal_names_its_resource():
                 s.close()
 
 
+def test_the_end_of_a_lack_of_descriptors_is_reported():
+    """No further client connects, so no accept shows the server that descriptors are free."""
+    with serve("--connections", "5000") as server, server.connect(server.memcache) as monitor:
+        def reports(line):
+            monitor.sendall(b"stats\r\n")
+            stats = b""
+            while not stats.endswith(b"END\r\n"):
+                stats += receive(monitor, 1)
+            return line in stats
+
+        assert reports(b"accepting_conns 1")
+        limit = len(os.listdir(f"/proc/{server.pid}/fd")) + 50
+        resource.prlimit(server.pid, resource.RLIMIT_NOFILE, (limit, limit))
+        held = []
+        fill_http_port(server, server.http, held)
+        for s in held:
+            s.close()
+        until(lambda: reports(b"accepting_conns 1"), "the gauge")
+
+
 def measure(name, gather):
     with serve("--memory", "256M") as server:
         with server.connect(server.memcache) as s:
