@@ -107,7 +107,8 @@ struct gb_server_options {
 };
 
 /* Runs the server until a shutdown. Returns GOBLIN_OK after a clean shutdown, or an error
- * with a message in `error`. */
+ * with a message in `error`. Once the server has started, its signals stay blocked, so that one
+ * which arrives during the stop cannot replace the process's exit status. */
 int gb_server_run(const struct gb_server_options *options, struct goblin_error *error);
 
 /* Validates the options as far as that is possible without opening anything. */

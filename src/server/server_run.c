@@ -315,7 +315,8 @@ int gb_server_run(const struct gb_server_options *options, struct goblin_error *
     int rc = gb_server_start(&process.server, options, error);
     gb_extend_timeout_end(&extension);
     if (rc < 0) {
-        goto unblock;
+        (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
+        return rc;
     }
     process.server->handles_signals = true;
     rc = prepare_watchdog(&process);
@@ -337,7 +338,5 @@ int gb_server_run(const struct gb_server_options *options, struct goblin_error *
         gb_explain_set(error, "close: %s", goblin_strerror(rc));
     }
     free(process.heartbeats);
-unblock:
-    (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
     return rc;
 }

@@ -177,6 +177,20 @@ static void a_second_signal__ends_the_waiting(void **state)
     (void)close(fd);
 }
 
+static void signals_until_the_exit__leave_its_status(void **state)
+{
+    static const int signals[] = {SIGTERM, SIGHUP, SIGINT, SIGUSR1};
+    struct process *process = *state;
+    start(process, NULL);
+    siginfo_t ended = {.si_pid = 0};
+    for (unsigned i = 0; ended.si_pid == 0; i++) {
+        assert_int_equal(kill(process->pid, signals[i % 4]), 0);
+        (void)nanosleep(&(struct timespec){.tv_nsec = 100000}, NULL);
+        assert_int_equal(waitid(P_PID, (id_t)process->pid, &ended, WEXITED | WNOHANG | WNOWAIT), 0);
+    }
+    expect_exit(process);
+}
+
 static void sighup__opens_the_log_anew(void **state)
 {
     struct process *process = *state;
@@ -246,6 +260,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         ON_PROCESS(sigterm__finishes_what_has_begun),
         ON_PROCESS(a_second_signal__ends_the_waiting),
+        ON_PROCESS(signals_until_the_exit__leave_its_status),
         ON_PROCESS(sighup__opens_the_log_anew),
         ON_PROCESS(sigkill__loses_nothing_that_was_acknowledged_as_written),
         ON_PROCESS(watchdog__is_fed_while_all_loops_turn),
