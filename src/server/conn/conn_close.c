@@ -26,6 +26,11 @@ static bool is_quiet(const struct gb_conn *conn)
            !gb_conn_is_awaiting_save(conn);
 }
 
+static bool is_between_requests(const struct gb_conn *conn)
+{
+    return conn->stage == GB_CONN_BETWEEN && conn->len == 0 && conn->want == 0 && is_quiet(conn);
+}
+
 bool gb_conn_is_busy(const struct gb_conn *conn)
 {
     return conn->ops->is_busy != NULL && conn->ops->is_busy(conn);
@@ -44,9 +49,8 @@ static bool should_close(const struct gb_conn *conn)
     /* Any remaining input is an incomplete command, or it would have been dispatched. */
     bool stuck = !conn->is_ready && conn->memory_queue == NULL && !gb_conn_can_dispatch(conn);
     return (conn->input_ended && stuck) ||
-           (conn->loop->draining && stuck && conn->len == 0 && conn->swallow == 0 &&
-            conn->stage == GB_CONN_BETWEEN && !gb_conn_is_busy(conn) &&
-            !gb_conn_backlog_has_input(conn));
+           (conn->loop->draining && stuck && is_between_requests(conn) && conn->swallow == 0 &&
+            !gb_conn_is_busy(conn) && !gb_conn_backlog_has_input(conn));
 }
 
 /* Discards the input of a lingering connection, and closes it at end of file or on an error. */
@@ -124,11 +128,6 @@ static bool evict_idle(struct gb_idle_entry *entry)
     gb_conn_release_slot(conn);
     gb_conn_reservation_fini(conn);
     return true;
-}
-
-static bool is_between_requests(const struct gb_conn *conn)
-{
-    return conn->stage == GB_CONN_BETWEEN && conn->len == 0 && conn->want == 0 && is_quiet(conn);
 }
 
 void gb_conn_mark_if_idle(struct gb_conn *conn)

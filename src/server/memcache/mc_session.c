@@ -548,6 +548,10 @@ static ptrdiff_t dispatch_event(struct gb_conn *conn, const unsigned char *bytes
     if (session->watcher != NULL) {
         return (ptrdiff_t)len; /* a watcher's input is discarded */
     }
+    /* Half a terminator stays in the input, so that the connection sees an incomplete request. */
+    if (session->awaits_terminator && len < gb_mc_parser_terminator_len(&session->parser)) {
+        return 0;
+    }
     const struct gb_mc_parser before = session->parser;
     size_t used = gb_mc_parse(&session->parser, data, len, &session->event);
     /* Wait for the rest of a new key line. In a cluster, the end of a line also waits for the reads

@@ -10,6 +10,7 @@ import struct
 import subprocess
 import time
 
+import launch
 from launch import until
 
 import wire
@@ -117,6 +118,44 @@ def test_a_value_that_is_cut_behind_an_unread_reply_ends_its_connection():
         for other in others:
             other.read(3 << 20)
         until(lambda: client.stats()['curr_connections'] == '1', 'the connections to end')
+
+
+LONG_SET = b'set k 0 0 %d\r\n%s\r\n' % (3 << 20, bytes(3 << 20))
+MISSING_BYTES = (1, 2, 3, 100000)  # of LONG_SET: its terminator, or a part of its value too
+
+
+@contextlib.contextmanager
+def unfinished_sets(*options):
+    """Yields a server, and for each of MISSING_BYTES a client whose set lacks as many."""
+    with launch.scratch('sets') as d, launch.Server.serve(
+            d, '--store', f'{d}/store', '--store-size', '128M', '--memcache', '127.0.0.1:0',
+            *options) as server:
+        address = ('127.0.0.1', server.ports['memcache'])
+        clients = [socket.create_connection(address, 60) for _ in MISSING_BYTES]
+        for client, missing in zip(clients, MISSING_BYTES):
+            client.sendall(b'mn\r\n' + LONG_SET[:100])
+            expect(client.recv(100), b'MN\r\n')  # so the server has seen the set begin
+            client.sendall(LONG_SET[100:-missing])
+        yield server, clients
+        for client in clients:
+            client.close()
+
+
+def test_a_stop_waits_for_the_end_of_a_streamed_set():
+    with unfinished_sets('--drain-timeout', '5m', '--request-timeout', '5m') as (server, clients):
+        time.sleep(0.5)  # for the values to be written
+        server.terminate()
+        time.sleep(0.5)
+        for client, missing in zip(clients, MISSING_BYTES):
+            client.sendall(LONG_SET[-missing:])
+            expect(client.recv(100), b'STORED\r\n')
+
+
+def test_the_request_timeout_covers_all_of_a_streamed_set():
+    with unfinished_sets('--request-timeout', '3s') as (_, clients):
+        for client in clients:
+            with contextlib.suppress(ConnectionResetError):
+                expect(client.recv(100), b'')
 
 
 def test_statistics_are_true_and_start_again():
