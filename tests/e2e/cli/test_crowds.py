@@ -354,7 +354,8 @@ def test_the_end_of_a_lack_of_descriptors_is_reported():
         limit = len(os.listdir(f"/proc/{server.pid}/fd")) + 50
         resource.prlimit(server.pid, resource.RLIMIT_NOFILE, (limit, limit))
         held = []
-        fill_http_port(server, server.http, held)
+        until(lambda: fill_http_port(server, server.http, held) and reports(b"accepting_conns 0"),
+              "the limit")
         for s in held:
             s.close()
         until(lambda: reports(b"accepting_conns 1"), "the gauge")

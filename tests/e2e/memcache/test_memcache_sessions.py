@@ -135,7 +135,8 @@ def unfinished_sets(*options):
         for client, missing in zip(clients, MISSING_BYTES):
             client.sendall(b'mn\r\n' + LONG_SET[:100])
             expect(client.recv(100), b'MN\r\n')  # so the server has seen the set begin
-            client.sendall(LONG_SET[100:-missing])
+            with contextlib.suppress(ConnectionError):  # a timeout came early; reading shows it
+                client.sendall(LONG_SET[100:-missing])
         yield server, clients
         for client in clients:
             client.close()

@@ -58,7 +58,7 @@ def expect_listings_beside_writers(prefix, values):
     until('unread pages', lambda: metric(node, 'goblin_server_network_bytes') > 2_000_000)
     for _ in range(10):
         with ThreadPoolExecutor(8) as pool:
-            writes = [pool.submit(node.request, 'PUT', '/busy', bytes(900_000)) for _ in range(16)]
+            writes = [pool.submit(node.served, 'PUT', '/busy', bytes(900_000)) for _ in range(16)]
             expect_listing(watch(prefix), values)
         for write in writes:
             assert write.result()[0] in (201, 204), write.result()
