@@ -12,6 +12,7 @@
 
 #include "base/rng.h"
 #include "engine/core/store.h"
+#include "engine/log/lane.h"
 
 #define SMALLEST_MEMORY (8 * GB_MIB)
 /* Among 100,000 random keys, neighbours in sort order share about this many bytes. */
@@ -61,6 +62,24 @@ static uint64_t fill(struct filling *filling)
     return count;
 }
 
+/* Returns how many more keys a full store takes from a writer that is so slow that the lanes free
+ * their idle write blocks. */
+static uint64_t fill_slowly(struct filling *filling)
+{
+    struct goblin *store = filling->fixture->store;
+    uint64_t count = 0;
+    uint64_t added;
+    do {
+        assert_int_equal(goblin_sync(store), GOBLIN_OK);
+        for (unsigned i = 0; i < store->lane_count; i++) {
+            gb_lane_trim(&store->lanes[i], 0);
+        }
+        added = fill(filling);
+        count += added;
+    } while (added > 0);
+    return count;
+}
+
 static uint64_t note_advice(void *arg, uint64_t store_bytes)
 {
     *(uint64_t *)arg = store_bytes;
@@ -95,7 +114,7 @@ static void check_advice(struct filling *filling)
 }
 
 /* Fills the store that the fixture's options describe. Returns whether its predicted capacity was
- * right within 5 %. */
+ * right within 5 %, for a fast writer and for a slow one. */
 static bool check_store(struct gb_fixture *fixture, const struct goblin_workload *workload)
 {
     struct filling filling = {.fixture = fixture, .workload = *workload};
@@ -107,13 +126,15 @@ static bool check_store(struct gb_fixture *fixture, const struct goblin_workload
     uint64_t count = fill(&filling);
     double error = (double)capacity / (double)count - 1;
     printf("%llu objects, capacity %+.1f %%", (unsigned long long)count, 100 * error);
+    double slow_error = (double)capacity / (double)(count + fill_slowly(&filling)) - 1;
+    printf(" (%+.1f %% when slow)", 100 * slow_error);
     gb_fixture_close(fixture);
     if (fixture->options.mode == GOBLIN_MODE_STORE) {
         check_advice(&filling);
     }
     printf("\n");
     gb_fixture_erase(fixture);
-    return error >= -0.05 && error <= 0.05;
+    return slow_error >= -0.05 && error <= 0.05;
 }
 
 void gb_filling_check_grid(struct gb_fixture *fixture, const struct gb_filling_layout *layouts,

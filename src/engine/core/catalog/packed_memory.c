@@ -133,7 +133,10 @@ static uint64_t whole_limit(const struct goblin *store)
             memory_left(store, gb_budget_remaining_bytes(store), store->budget.plan.working_bytes);
         limit -= gb_memory_share(GB_MEMORY_TREE_OVERDRAFT, limit);
     } else if (store->packed->stage == GB_PACKED_SERVING) {
-        limit = serving_limit(store, uncharged_bytes(store));
+        /* Idle lanes count as busy, so that the limit does not depend on the writers' speed. */
+        uint64_t uncharged = uncharged_bytes(store);
+        uncharged -= gb_min(uncharged, gb_budget_idle_lane_bytes(store));
+        limit = serving_limit(store, uncharged);
     } else {
         limit = recovery_limit(store);
     }

@@ -146,6 +146,11 @@ uint64_t gb_budget_remaining_bytes(const struct goblin *store)
                   total_of(charges) + unused.lanes + unused.streams + unused.read + unused.other);
 }
 
+uint64_t gb_budget_idle_lane_bytes(const struct goblin *store)
+{
+    return excess(store->budget.reserved.lanes, atomic_load(&store->budget.lanes));
+}
+
 uint64_t gb_budget_idle_buffer_bytes(const struct goblin *store)
 {
     const struct gb_reserves unused = unused_reserves(&store->budget, load_charges(&store->budget));

@@ -72,7 +72,9 @@ static inline uint64_t gb_budget_remaining_after(const struct goblin *store, int
  * scans and the warmer. */
 uint64_t gb_budget_passing_bytes(const struct goblin *store);
 
-/* Returns the memory that the lanes and the cleaner will take again when they have work. */
+/* These return the memory that the lanes, or they and the cleaner, will take again when they have
+ * work. */
+uint64_t gb_budget_idle_lane_bytes(const struct goblin *store);
 uint64_t gb_budget_idle_buffer_bytes(const struct goblin *store);
 
 enum gb_buffers { GB_BUFFERS_OF_LANES, GB_BUFFERS_OF_CLEANER_TOO };
