@@ -232,9 +232,10 @@ static bool may_be_evicted(const struct simrun *run, unsigned key, enum simcrash
 bool simloss_may_be_absent(const struct simrun *run, unsigned key, enum simcrash crash)
 {
     const struct simopening *opening = &run->loss.opening;
-    return is_reported(run, key) ||
-           (opening->checking && ((opening->evicted > 0 && may_be_evicted(run, key, crash)) ||
-                                  has_state_that_may_vanish(run, key, crash)));
+    /* A read-only open finds what the next open will, but evicts nothing itself. */
+    const bool has_opened = opening->checking || run->store->options.read_only;
+    return is_reported(run, key) || (has_opened && has_state_that_may_vanish(run, key, crash)) ||
+           (opening->checking && opening->evicted > 0 && may_be_evicted(run, key, crash));
 }
 
 bool simloss_accept_absence(struct simrun *run, unsigned key, enum simcrash crash)

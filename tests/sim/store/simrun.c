@@ -80,10 +80,12 @@ static bool is_torn_record(const struct simrun *run, const char *line)
            (!run->full.healthy || strstr(line, "a damaged") == NULL);
 }
 
-/* A read that fails during the open is reported later, once the cleaner has probed the drive. */
+/* A read that fails during the open is reported later, once the cleaner has probed the drive. So is
+ * the end of an outage that the open has reported. */
 static bool is_failed_read_of_open(const struct simrun *run, const char *line)
 {
-    return run->outage.hit_open && strstr(line, "but the rest of the drive can") != NULL;
+    return run->outage.hit_open && (strstr(line, "but the rest of the drive can") != NULL ||
+                                    strstr(line, "reads work again") != NULL);
 }
 
 static void listen(void *arg, enum goblin_log_level level, const char *line)
