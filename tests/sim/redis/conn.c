@@ -31,10 +31,17 @@ void sim_conn_open(struct gb_conn *conn)
     GB_ASSERT(rc == GOBLIN_OK);
 }
 
+/* A closed connection aborts its upload, as the server's does. */
+static void abort_upload(struct gb_conn *conn)
+{
+    gb_backend_stream_abort(conn->upload.stream);
+    conn->upload.stream = NULL;
+}
+
 void sim_conn_close(struct gb_conn *conn)
 {
     if (conn->upload.stream != NULL) {
-        gb_backend_stream_abort(conn->upload.stream);
+        abort_upload(conn);
     }
     gb_redis_session_ops.on_free(conn);
     free(conn->session);
@@ -115,6 +122,8 @@ bool sim_conn_step(struct gb_conn *conn)
         run_session(conn);
     } else if (may_read && conn->upload.stream != NULL) {
         continue_upload(conn);
+    } else if (conn->is_closed && conn->pauses == 0 && conn->upload.stream != NULL) {
+        abort_upload(conn);
     } else if (may_read && conn->arrived < conn->input.len) {
         conn->arrived = gb_min(conn->arrived + 1 + sim_below(ARRIVAL_MAX_BYTES), conn->input.len);
     } else {
