@@ -20,9 +20,11 @@ static void check(int result, const struct goblin_error *error, const char *path
               (strstr(error->text, path) != NULL && strpbrk(error->text, "\r\n\x1b") == NULL));
 }
 
+/* A warning is of a known kind, and stays on one line. */
 static void check_warning(const char *text)
 {
-    GB_ASSERT(strstr(text, "overrides") != NULL);
+    GB_ASSERT(strstr(text, "overrides") != NULL || strstr(text, "is a comment") != NULL);
+    GB_ASSERT(strpbrk(text, "\r\n\x1b") == NULL);
 }
 
 static void read_config(const char *path)
