@@ -210,6 +210,15 @@ def test_a_smaller_cache_keeps_read_keys(site):
     expect(count(site, "page", range(9000, 10000)), 1000)
 
 
+def settled_size(site):
+    """Returns the number of keys once the cleaner, which may evict after an open, has stopped."""
+    before, now = None, site.redis("DBSIZE")
+    while now != before:
+        time.sleep(2)
+        before, now = now, site.redis("DBSIZE")
+    return now
+
+
 def test_a_cache_with_less_memory_keeps_read_keys(site):
     name = "p" * 500
     site.start("--memory", "96M")
@@ -218,7 +227,7 @@ def test_a_cache_with_less_memory_keeps_read_keys(site):
     read(site, "hot", range(100), times=4)
     restart(site, "--memory", "24M")
     expect([count(site, "hot", range(100)), count(site, name, range(100))], [100, 0])
-    kept = site.redis("DBSIZE")
+    kept = settled_size(site)
     redis = restart(site, "--memory", "96M", kill=True)
     expect([redis("DBSIZE"), count(site, "hot", range(100))], [kept, 100])
 
