@@ -12,6 +12,7 @@ directory in which a test starts its server.
 """
 import os
 import random
+import re
 import subprocess
 import time
 
@@ -112,8 +113,10 @@ def test_check_and_resize_count_no_hidden_tables(site):
         site.process.stop()
         assert "read 100 objects" in goblin(site, "check").stdout
         report = goblin(site, "resize", "--size", "32M").stderr
-        kept = site.start("--store-mode", mode, size="32M")("DBSIZE")
+        kept = int(re.search(r"read (\d+) objects", goblin(site, "check").stdout)[1])
         assert 0 < kept < 100 and f"dropped {100 - kept} objects" in report, (kept, report)
+        # The store is full, so a server may evict as soon as it starts.
+        assert 0 < site.start("--store-mode", mode, size="32M")("DBSIZE") <= kept
         site.process.stop()
 
 
