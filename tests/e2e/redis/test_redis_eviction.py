@@ -115,8 +115,8 @@ def test_check_and_resize_count_no_hidden_tables(site):
         report = goblin(site, "resize", "--size", "32M").stderr
         kept = int(re.search(r"read (\d+) objects", goblin(site, "check").stdout)[1])
         assert 0 < kept < 100 and f"dropped {100 - kept} objects" in report, (kept, report)
-        # The store is full, so a server may evict as soon as it starts.
-        assert 0 < site.start("--store-mode", mode, size="32M")("DBSIZE") <= kept
+        # At 32M the store is full, and a server could evict before its first reply.
+        expect(site.start("--store-mode", mode, size="128M")("DBSIZE"), kept)
         site.process.stop()
 
 
