@@ -18,12 +18,24 @@
 /* Time to discard the rest of a request that already has its response. */
 #define UNREAD_LINGER_MS 5000
 
+static bool has_written_all(const struct gb_conn *conn)
+{
+    return conn->sends == NULL && conn->main.first == NULL && !gb_conn_tls_is_unsent(conn) &&
+           !gb_conn_is_awaiting_save(conn);
+}
+
 /* Returns whether every request so far has its response, and all output has been written. */
 static bool is_quiet(const struct gb_conn *conn)
 {
-    return conn->sends == NULL && conn->main.first == NULL && conn->pauses == 0 &&
-           conn->stage != GB_CONN_WORKING && conn->upload == NULL && !gb_conn_tls_is_unsent(conn) &&
-           !gb_conn_is_awaiting_save(conn);
+    return has_written_all(conn) && conn->pauses == 0 && conn->stage != GB_CONN_WORKING &&
+           conn->upload == NULL;
+}
+
+/* Returns whether the input has ended inside an uploaded value, whose rest will never arrive. */
+static bool is_upload_cut(const struct gb_conn *conn)
+{
+    return conn->upload != NULL && conn->input_ended && conn->len == 0 &&
+           gb_conn_upload_wants(conn->upload);
 }
 
 static bool is_between_requests(const struct gb_conn *conn)
@@ -37,9 +49,13 @@ bool gb_conn_is_busy(const struct gb_conn *conn)
 }
 
 /* Returns whether the connection should close: it is quiet, and the session has finished it, the
- * peer's input has ended, or the server is draining and no request has begun. */
+ * peer's input has ended, or the server is draining and no request has begun. A cut upload never
+ * ends, so its connection only finishes the responses to earlier requests. */
 static bool should_close(const struct gb_conn *conn)
 {
+    if (is_upload_cut(conn)) {
+        return has_written_all(conn);
+    }
     if (!is_quiet(conn)) {
         return false;
     }
@@ -150,11 +166,6 @@ static enum gb_conn_end close_reason(const struct gb_conn *conn)
 
 bool gb_conn_close_if_done(struct gb_conn *conn)
 {
-    if (conn->upload != NULL && conn->input_ended && conn->len == 0 &&
-        gb_conn_upload_wants(conn->upload)) {
-        gb_conn_abort(conn, GB_CONN_END_client); /* the rest of the value will never arrive */
-        return true;
-    }
     if (!conn->lingering && !should_close(conn)) {
         return false;
     }

@@ -159,6 +159,26 @@ def test_the_request_timeout_covers_all_of_a_streamed_set():
                 expect(client.recv(100), b'')
 
 
+def test_a_cut_upload_leaves_earlier_replies_whole():
+    value = random.Random(1).randbytes(20 << 20)
+    with launch.scratch('cut') as d, launch.Server.serve(
+            d, '--store', f'{d}/store', '--store-size', '256M', '--memcache', '127.0.0.1:0',
+            '--max-value', '32M') as server:
+        address = ('127.0.0.1', server.ports['memcache'])
+        client = wire.Connection(address)
+        expect(client.text(b'set long 0 0 %d\r\n%s\r\n' % (len(value), value)), [b'STORED'])
+        for size in 70000, 3 << 20:
+            other = wire.Connection(address)
+            other.send(b'get long\r\nset k 0 0 %d\r\n' % size + bytes(40000))
+            other.socket.shutdown(socket.SHUT_WR)
+            time.sleep(0.5)  # for the server to see the end of the input
+            expect(other.input.read(), b'VALUE long 0 %d\r\n%s\r\nEND\r\n' % (len(value), value))
+            other.close()
+        expect(client.text(b'get k\r\n'), [b'END'])
+        until(lambda: client.stats()['curr_connections'] == '1', 'the connections to end')
+        client.close()
+
+
 def test_statistics_are_true_and_start_again():
     with start() as server:
         text, binary = server.connect(), server.connect()

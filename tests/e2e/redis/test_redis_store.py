@@ -118,6 +118,20 @@ def test_logins_over_tls_follow_the_file(site):
     assert "dummy" not in (d / "access").read_text()
 
 
+def test_a_cut_upload_leaves_earlier_replies_whole(site):
+    value = random.Random(1).randbytes(20 * MIB)
+    redis = site.start()
+    redis("SET", "long", value)
+    other = site.connect()
+    cut = encode(["GET", "long"]) + encode(["SET", "k", bytes(3 * MIB)])[:40000]
+    other.socket.sendall(cut)
+    other.socket.shutdown(socket.SHUT_WR)
+    time.sleep(0.5)  # for the server to see the end of the input
+    expect(other.read(), value)
+    expect(other.input.read(), b"")
+    expect(redis("GET", "k"), None)
+
+
 def test_a_tls_client_that_ends_its_input_gets_all_replies(site):
     d, value = pathlib.Path(site.directory), bytes(20 * MIB)
     site.start(*tls_options(d))("SET", "long", value)
