@@ -92,6 +92,14 @@ bool gb_mc_parser_idle(const struct gb_mc_parser *parser)
     return parser->mode == MODE_LINE;
 }
 
+bool gb_mc_parser_in_command(const struct gb_mc_parser *parser)
+{
+    if (parser->mode == MODE_SWALLOW) {
+        return parser->remaining > 0; /* the mode changes only with the next input */
+    }
+    return parser->mode != MODE_LINE && parser->mode != MODE_CLOSED;
+}
+
 bool gb_mc_parser_in_keys(const struct gb_mc_parser *parser)
 {
     return parser->mode == MODE_KEYS;

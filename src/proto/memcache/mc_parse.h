@@ -112,6 +112,9 @@ size_t gb_mc_parser_peek(const struct gb_mc_parser *parser, const char *data, si
 /* Returns whether the parser is between commands, so that the next byte starts one. */
 bool gb_mc_parser_idle(const struct gb_mc_parser *parser);
 
+/* Returns whether a command has begun and more of its bytes must arrive. */
+bool gb_mc_parser_in_command(const struct gb_mc_parser *parser);
+
 /* Returns whether the parser is inside a key line. */
 bool gb_mc_parser_in_keys(const struct gb_mc_parser *parser);
 

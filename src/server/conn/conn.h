@@ -119,6 +119,10 @@ struct gb_conn_ops {
      * connection is not idle, and a draining server waits for gb_conn_finish. */
     bool (*is_busy)(const struct gb_conn *conn);
 
+    /* Returns whether the consumed input ends inside a request. That has the effects of
+     * GB_CONN_RECEIVING on the request timeout and on a stop, for a session that sets no stage. */
+    bool (*is_inside_request)(const struct gb_conn *conn);
+
     /* Returns whether the client has made no request yet; see first_request_ms in protocol.h. */
     bool (*is_unused)(struct gb_conn *conn);
 

@@ -40,7 +40,7 @@ static bool is_upload_cut(const struct gb_conn *conn)
 
 static bool is_between_requests(const struct gb_conn *conn)
 {
-    return conn->stage == GB_CONN_BETWEEN && conn->len == 0 && conn->want == 0 && is_quiet(conn);
+    return conn->len == 0 && conn->want == 0 && is_quiet(conn) && !gb_conn_is_receiving(conn);
 }
 
 bool gb_conn_is_busy(const struct gb_conn *conn)

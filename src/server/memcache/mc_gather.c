@@ -42,8 +42,8 @@ bool gb_mc_gather_begin(struct gb_mc_session *session)
     return true;
 }
 
-/* Leaves at least one byte in the input until the terminator has arrived. The connection then sees
- * an incomplete request, and applies its request timeout. */
+/* Leaves at least one byte in the input until the terminator has arrived. The connection then keeps
+ * its reservation, and never waits for memory while it holds the value. */
 ptrdiff_t gb_mc_gather_consume(struct gb_mc_session *session, const char *data, size_t len)
 {
     struct gb_mc_gather *gather = session->gather;

@@ -548,7 +548,7 @@ static ptrdiff_t dispatch_event(struct gb_conn *conn, const unsigned char *bytes
     if (session->watcher != NULL) {
         return (ptrdiff_t)len; /* a watcher's input is discarded */
     }
-    /* Half a terminator stays in the input, so that the connection sees an incomplete request. */
+    /* Half a terminator stays in the input, so that the connection keeps its reservation. */
     if (session->awaits_terminator && len < gb_mc_parser_terminator_len(&session->parser)) {
         return 0;
     }
@@ -661,6 +661,12 @@ static void on_drained(struct gb_conn *conn)
     gb_mc_dump_drained(gb_conn_state(conn));
 }
 
+static bool is_inside_request(const struct gb_conn *conn)
+{
+    const struct gb_mc_session *session = gb_conn_state((struct gb_conn *)(uintptr_t)conn);
+    return gb_mc_parser_in_command(&session->parser);
+}
+
 static void on_close(struct gb_conn *conn)
 {
     struct gb_mc_session *session = gb_conn_state(conn);
@@ -694,6 +700,7 @@ const struct gb_conn_ops gb_mc_session_ops = {
     .on_open = on_open,
     .on_bytes = on_bytes,
     .on_drained = on_drained,
+    .is_inside_request = is_inside_request,
     .on_cut = on_cut,
     .on_close = on_close,
     .on_free = on_free,

@@ -159,6 +159,53 @@ def test_the_request_timeout_covers_all_of_a_streamed_set():
                 expect(client.recv(100), b'')
 
 
+# Each has two parts. The server consumes all of the first, so that its input buffer is empty.
+SPLIT_COMMANDS = {
+    'refused value': (b'set k 0 0 3000000\r\n' + bytes(1000), bytes(2999000) + b'\r\n'),
+    'refused packet': (wire.store(wire.SET, b'k', bytes(3000000))[:-1000], bytes(1000)),
+    'long key line': (b'get ' + (b'k' * 199 + b' ') * 60000, b'\r\n'),
+    'refused key line': (b'get ' + (b'k' * 199 + b' ') * 60000 + b'k' * 300 + b' ', b'\r\n'),
+}
+
+
+@contextlib.contextmanager
+def split_commands(*options):
+    """Yields a server, and by name a client that has sent the first part of that command."""
+    with launch.scratch('split') as d, launch.Server.serve(
+            d, '--store', f'{d}/store', '--store-size', '128M', '--memcache', '127.0.0.1:0',
+            '--max-value', '1M', *options) as server, contextlib.ExitStack() as stack:
+        clients = {}
+        for name, (first, _) in SPLIT_COMMANDS.items():
+            clients[name] = wire.Connection(('127.0.0.1', server.ports['memcache']))
+            stack.callback(clients[name].close)
+            clients[name].send(first)
+        yield server, clients
+
+
+def test_the_request_timeout_covers_input_that_is_discarded_or_consumed_in_parts():
+    with split_commands('--request-timeout', '3s') as (server, clients):
+        idle = wire.Connection(('127.0.0.1', server.ports['memcache']))
+        expect([r.status for r in idle.binary(wire.store(wire.SET, b'k', bytes(3000000)))], [3])
+        idle.send(wire.packet(0x7f))  # an unknown command without a body is complete
+        expect(idle.response().status, 0x81)
+        for client in clients.values():
+            client.read(1 << 20)
+            assert client.closed
+        time.sleep(4)
+        expect(idle.binary(wire.packet(wire.VERSION))[0].status, 0)
+        idle.close()
+
+
+def test_a_stop_waits_for_the_end_of_a_long_key_line():
+    with split_commands('--drain-timeout', '5m', '--request-timeout', '5m') as (server, clients):
+        time.sleep(1)  # for the first parts to be consumed
+        server.terminate()
+        time.sleep(0.5)
+        for name, (_, rest) in SPLIT_COMMANDS.items():
+            clients[name].send(rest)
+        expect(clients['long key line'].read(), b'END\r\n')
+
+
 def test_a_cut_upload_leaves_earlier_replies_whole():
     value = random.Random(1).randbytes(20 << 20)
     with launch.scratch('cut') as d, launch.Server.serve(
