@@ -303,10 +303,11 @@ static size_t parse_value(struct gb_mc_parser *parser, const char *data, size_t 
     return used;
 }
 
-/* Discards input in MODE_SWALLOW or MODE_SKIP, and returns the bytes consumed. Switches to
- * MODE_LINE when nothing more is to be discarded. */
-static size_t skip_input(struct gb_mc_parser *parser, const char *data, size_t len)
+size_t gb_mc_parser_discard(struct gb_mc_parser *parser, const char *data, size_t len)
 {
+    if (parser->mode != MODE_SWALLOW && parser->mode != MODE_SKIP) {
+        return 0;
+    }
     if (parser->mode == MODE_SWALLOW) {
         size_t piece = (size_t)gb_min(parser->remaining, len);
         parser->remaining -= piece;
@@ -332,10 +333,7 @@ size_t gb_mc_parse(struct gb_mc_parser *parser, const char *data, size_t len,
                    struct gb_mc_event *event)
 {
     clear_event(event);
-    size_t used = 0;
-    if (parser->mode == MODE_SWALLOW || parser->mode == MODE_SKIP) {
-        used = skip_input(parser, data, len);
-    }
+    size_t used = gb_mc_parser_discard(parser, data, len);
     if (parser->mode == MODE_LINE && parser->binary) {
         used += gb_mc_binary_parse(data + used, len - used, event);
         set_next_mode(parser, event);

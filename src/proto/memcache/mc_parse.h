@@ -73,6 +73,10 @@ void gb_mc_parser_set_binary(struct gb_mc_parser *parser);
 size_t gb_mc_parse(struct gb_mc_parser *parser, const char *data, size_t len,
                    struct gb_mc_event *event);
 
+/* Consumes only what is to be skipped at the start of `data`, and returns its length, which may be
+ * 0. gb_mc_parse does this too, but then counts those bytes with the next command. */
+size_t gb_mc_parser_discard(struct gb_mc_parser *parser, const char *data, size_t len);
+
 /* Skips the rest of the current value and its terminator, without events. */
 void gb_mc_parser_swallow(struct gb_mc_parser *parser);
 

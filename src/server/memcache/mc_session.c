@@ -552,6 +552,12 @@ static ptrdiff_t dispatch_event(struct gb_conn *conn, const unsigned char *bytes
     if (session->awaits_terminator && len < gb_mc_parser_terminator_len(&session->parser)) {
         return 0;
     }
+    /* The rest of a refused command is consumed on its own. It can have megabytes, which must not
+     * stay in the input while the next command waits there. */
+    const size_t discarded = gb_mc_parser_discard(&session->parser, data, len);
+    if (discarded > 0) {
+        return (ptrdiff_t)discarded;
+    }
     const struct gb_mc_parser before = session->parser;
     size_t used = gb_mc_parse(&session->parser, data, len, &session->event);
     /* Wait for the rest of a new key line. In a cluster, the end of a line also waits for the reads

@@ -206,6 +206,39 @@ def test_a_stop_waits_for_the_end_of_a_long_key_line():
         expect(clients['long key line'].read(), b'END\r\n')
 
 
+def test_a_set_may_wait_for_its_value_behind_a_long_refused_line():
+    keys = (b'k' * 99 + b' ') * 4000
+    with start() as server:
+        for line in b'get a ' + b'x' * 300 + b' ' + keys, b'get ' + keys[:3000] + b'b\0 ' + keys:
+            client = server.connect()
+            for part in line, b'\r\nset k 0 0 5\r\n':
+                client.send(part)
+                time.sleep(0.3)  # so that the server reads each part on its own
+            expect(client.text(b'hello\r\n')[-1:], [b'STORED'])
+
+
+def test_a_key_line_behind_a_refused_value_is_read_before_it_is_answered():
+    """The client writes all before it reads, so an early reply would block both sides."""
+    key, count = b'k' * 200, 20000
+    with start('-m', '1024') as server:
+        client = server.connect()
+        expect(client.text(b'set %s 0 0 500\r\n%s\r\n' % (key, bytes(500))), [b'STORED'])
+        for refused in b'ms a 1 Tx\r\nx\r\n', b'set a 0 0 2000000\r\n%s\r\n' % bytes(2000000):
+            lines = client.text(refused + b'get' + (b' ' + key) * count + b'\r\n')
+            expect((lines[0][6:12], len(lines), lines[-1]), (b'_ERROR', 2 * count + 2, b'END'))
+
+
+def test_each_refused_value_has_its_own_request_timeout():
+    with split_commands('--request-timeout', '5s') as (server, _):
+        client = wire.Connection(('127.0.0.1', server.ports['memcache']))
+        client.send(b'ms c 1 Tx\r\n')
+        for _ in range(14):
+            time.sleep(0.5)
+            client.send(b'x\r\nms c 1 Tx\r\n')
+        expect(len(client.text(b'x\r\n')), 15)
+        client.close()
+
+
 def test_a_cut_upload_leaves_earlier_replies_whole():
     value = random.Random(1).randbytes(20 << 20)
     with launch.scratch('cut') as d, launch.Server.serve(
