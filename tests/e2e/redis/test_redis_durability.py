@@ -154,6 +154,21 @@ def test_a_pipeline_gets_the_replies_of_separate_commands(site):
         expect((command, reply), (command, separate))
 
 
+def test_a_pipeline_is_joined_by_the_names_that_its_inline_commands_run_under(site):
+    redis = site.start("--durability", "synced")
+    for code in set(range(256)) - set(b"\n\"'"):
+        suffix = bytes([code])
+        redis.socket.sendall(b"MSET a 1 b 2\r\nMULTI\r\nEXEC%b\r\nDISCARD\r\nPING\r\n" % suffix)
+        mset, multi, end, discard, ping = (redis.read() for _ in range(5))
+        expect([mset, multi, ping], ["OK", "OK", "PONG"])
+        if suffix.isspace():
+            expect(end, [])
+            expect_error(discard, "ERR DISCARD without MULTI")
+        else:
+            expect_error(end, "ERR")
+            expect(discard, "OK")
+
+
 def test_a_full_store_refuses_only_the_transactions_that_add_data(site):
     redis = site.start("--store-mode", "store", "--durability", "written", size="64M")
     redis("MSET", *(word for i in range(40) for word in (i, i)))

@@ -15,6 +15,8 @@
  * so no MULTI is open before or after. No WATCH is active either, because the versions that it
  * compares do not show uncommitted writes.
  */
+#include <ctype.h>
+
 #include "base/assert.h"
 #include "server/redis/commands/commands.h"
 #include "server/redis/session/redis_session.h"
@@ -27,7 +29,8 @@ static struct goblin_slice skip(struct goblin_slice input, size_t len)
 
 /* Returns the length of the first command in `input`, or 0 if it is incomplete, and sets `*name`. A
  * command is normally an array of strings. An *inline* command is a plain line of text, and its
- * name ends at the first blank. */
+ * name ends at the first white space, as in gb_resp_next_word. A name with quotes is not decoded,
+ * so it matches no command. */
 static size_t scan_command(struct goblin_slice input, struct goblin_slice *name)
 {
     struct gb_resp_scanner scanner = {0};
@@ -37,7 +40,7 @@ static size_t scan_command(struct goblin_slice input, struct goblin_slice *name)
         return 0;
     }
     *name = scanner.begun > 0 ? scan.words[0] : (struct goblin_slice){input.data, 0};
-    while (scanner.begun == 0 && ((const unsigned char *)input.data)[name->len] > ' ') {
+    while (scanner.begun == 0 && !isspace(((const unsigned char *)input.data)[name->len])) {
         name->len++;
     }
     return scan.used;
