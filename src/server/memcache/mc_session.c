@@ -495,11 +495,10 @@ static ptrdiff_t execute_request(struct gb_mc_session *session, const struct gb_
 
 /* Records the command's start time. In a pipeline this is the end time of the previous command,
  * which saves a reading of the clock. */
-static void start_timer(struct gb_mc_session *session)
+static void start_timer(struct gb_mc_session *session, uint64_t previous_end_ns)
 {
-    bool chained = session->ended_ns != 0 && gb_conn_is_pipelined(session->conn);
-    session->begun_ns = chained ? session->ended_ns : gb_clock_ns();
-    session->ended_ns = 0;
+    bool chained = previous_end_ns != 0 && gb_conn_is_pipelined(session->conn);
+    session->begun_ns = chained ? previous_end_ns : gb_clock_ns();
 }
 
 /* Responds to a command that the parser has refused. The error also ends any current key line. */
@@ -545,6 +544,9 @@ static ptrdiff_t dispatch_event(struct gb_conn *conn, const unsigned char *bytes
 {
     struct gb_mc_session *session = gb_conn_state(conn);
     const char *data = (const char *)bytes;
+    /* Only the event that directly follows a command may start its timer at that command's end. */
+    const uint64_t previous_end_ns = session->ended_ns;
+    session->ended_ns = 0;
     if (session->watcher != NULL) {
         return (ptrdiff_t)len; /* a watcher's input is discarded */
     }
@@ -569,7 +571,7 @@ static ptrdiff_t dispatch_event(struct gb_conn *conn, const unsigned char *bytes
     }
     switch (session->event.kind) {
     case GB_MC_REQUEST:
-        start_timer(session);
+        start_timer(session, previous_end_ns);
         ptrdiff_t consumed;
         if (gb_mc_auth_intercepts(session)) {
             consumed = gb_mc_auth_handle(session, &before, data, len, used);

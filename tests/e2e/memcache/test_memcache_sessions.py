@@ -169,11 +169,17 @@ SPLIT_COMMANDS = {
 
 
 @contextlib.contextmanager
-def split_commands(*options):
-    """Yields a server, and by name a client that has sent the first part of that command."""
+def serve_values_of_1m(*options):
     with launch.scratch('split') as d, launch.Server.serve(
             d, '--store', f'{d}/store', '--store-size', '128M', '--memcache', '127.0.0.1:0',
-            '--max-value', '1M', *options) as server, contextlib.ExitStack() as stack:
+            '--max-value', '1M', *options) as server:
+        yield server
+
+
+@contextlib.contextmanager
+def split_commands(*options):
+    """Yields a server, and by name a client that has sent the first part of that command."""
+    with serve_values_of_1m(*options) as server, contextlib.ExitStack() as stack:
         clients = {}
         for name, (first, _) in SPLIT_COMMANDS.items():
             clients[name] = wire.Connection(('127.0.0.1', server.ports['memcache']))
@@ -229,7 +235,7 @@ def test_a_key_line_behind_a_refused_value_is_read_before_it_is_answered():
 
 
 def test_each_refused_value_has_its_own_request_timeout():
-    with split_commands('--request-timeout', '5s') as (server, _):
+    with serve_values_of_1m('--request-timeout', '5s') as server:
         client = wire.Connection(('127.0.0.1', server.ports['memcache']))
         client.send(b'ms c 1 Tx\r\n')
         for _ in range(14):
@@ -237,6 +243,22 @@ def test_each_refused_value_has_its_own_request_timeout():
             client.send(b'x\r\nms c 1 Tx\r\n')
         expect(len(client.text(b'x\r\n')), 15)
         client.close()
+
+
+def test_a_command_behind_a_refused_value_has_its_own_time():
+    log = pathlib.Path(WORK, 'access')
+    with serve_values_of_1m('--access-log', str(log)) as server:
+        client = wire.Connection(('127.0.0.1', server.ports['memcache']))
+        client.send(b'set big 0 0 2000000\r\n' + bytes(1999990))
+        expect(client.read(), b'SERVER_ERROR object too large for cache\r\n')
+        time.sleep(1)
+        begun = time.monotonic()
+        expect(client.text(bytes(10) + b'\r\nget missing\r\n'), [b'END'])
+        until(lambda: 'missing' in log.read_text(), 'the get to be logged')
+        took_us = (time.monotonic() - begun) * 1e6
+        client.close()
+    logged_us = int(re.search(r'missing.* us=(\d+)', log.read_text())[1])
+    assert logged_us <= took_us, f'{logged_us} us are logged for a get of {took_us:.0f}'
 
 
 def test_a_cut_upload_leaves_earlier_replies_whole():
