@@ -38,33 +38,13 @@
 
 #include "server/backend/backend.h"
 #include "server/conn/conn_download.h"
+#include "server/conn/conn_end.h"
 #include "server/conn/conn_send.h"
 #include "server/loop/account.h"
 #include "server/loop/loop.h"
 
 struct gb_conn;
 struct gb_tls;
-
-/* The reasons for closing a connection, as X(name). gb_metrics counts them under these names. */
-#define GB_CONN_ENDS(X)                                                                            \
-    X(client)    /* the peer closed or reset the socket */                                         \
-    X(session)   /* the session closed the connection */                                           \
-    X(idle)      /* no input arrived within idle_ms */                                             \
-    X(request)   /* a command or a handshake did not arrive within request_ms */                   \
-    X(stalled)   /* the client did not accept output within stall_ms */                            \
-    X(changed)   /* an object changed while a slow client was receiving it */                      \
-    X(broken)    /* a read failed after part of the value had been sent */                         \
-    X(drained)   /* the server is shutting down */                                                 \
-    X(handshake) /* the TLS handshake failed */                                                    \
-    X(evicted)   /* closed while idle, to admit a new connection */                                \
-    X(memory)    /* a command got no memory within request_ms */
-
-enum gb_conn_end {
-#define GB_X(name) GB_CONN_END_##name,
-    GB_CONN_ENDS(GB_X)
-#undef GB_X
-        GB_CONN_END_COUNT,
-};
 
 #define GB_CONN_CLOSE (-1)
 #define GB_CONN_AGAIN (-2) /* part of a response was produced; pass the same bytes again */

@@ -13,6 +13,7 @@
 
 #include "base/assert.h"
 #include "base/macros.h"
+#include "server/conn/conn_reservation.h"
 #include "server/loop/loop_internal.h"
 
 /* Time to discard the rest of a request that already has its response. */

@@ -23,6 +23,7 @@
  */
 #include "base/assert.h"
 #include "server/conn/conn_internal.h"
+#include "server/conn/conn_reservation.h"
 
 /* Returns whether the connection's output is one block of copied bytes that may be written now. */
 static bool has_short_reply(const struct gb_conn *conn)

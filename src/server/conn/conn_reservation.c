@@ -7,6 +7,8 @@
  * read a head and to refuse it. Any other connection reserves memory for its commands before it
  * reads them, and more for each further object that a pipeline has in progress.
  */
+#include "server/conn/conn_reservation.h"
+
 #include "base/bits.h"
 #include "server/backend/feed.h"
 #include "server/conn/conn_internal.h"

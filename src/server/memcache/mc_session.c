@@ -493,6 +493,22 @@ static ptrdiff_t execute_request(struct gb_mc_session *session, const struct gb_
     return (ptrdiff_t)used;
 }
 
+/* Passes a request to the login or executes it, and counts it unless it must wait. */
+static ptrdiff_t handle_request(struct gb_mc_session *session, const struct gb_mc_parser *before,
+                                const char *data, size_t len, size_t used)
+{
+    ptrdiff_t consumed;
+    if (gb_mc_auth_intercepts(session)) {
+        consumed = gb_mc_auth_handle(session, before, data, len, used);
+    } else {
+        consumed = execute_request(session, before, data, len, used);
+    }
+    if (consumed != 0) {
+        gb_metrics_add(session->mc_loop->loop->metrics, GB_METRICS_requests, 1);
+    }
+    return consumed;
+}
+
 /* Records the command's start time. In a pipeline this is the end time of the previous command,
  * which saves a reading of the clock. */
 static void start_timer(struct gb_mc_session *session, uint64_t previous_end_ns)
@@ -572,16 +588,7 @@ static ptrdiff_t dispatch_event(struct gb_conn *conn, const unsigned char *bytes
     switch (session->event.kind) {
     case GB_MC_REQUEST:
         start_timer(session, previous_end_ns);
-        ptrdiff_t consumed;
-        if (gb_mc_auth_intercepts(session)) {
-            consumed = gb_mc_auth_handle(session, &before, data, len, used);
-        } else {
-            consumed = execute_request(session, &before, data, len, used);
-        }
-        if (consumed != 0) {
-            gb_metrics_add(session->mc_loop->loop->metrics, GB_METRICS_requests, 1);
-        }
-        return consumed;
+        return handle_request(session, &before, data, len, used);
     case GB_MC_KEYS_END:
         if (session->authenticated) {
             gb_mc_get_end(session);
