@@ -11,7 +11,8 @@ client = if mode == "sentinel"
          end
 (0...8).cycle do |number|
   puts "redis-rb#{number} #{client.incr("redis-rb#{number}")}"
-rescue Redis::BaseError => e
+# redis-rb 4.8 passes on a reset during its connect, which the kill of any server can cause.
+rescue Redis::BaseError, Errno::ECONNRESET => e
   warn e
 ensure
   sleep 0.02
