@@ -50,15 +50,6 @@ bool gb_checkpoint_is_due(struct goblin *store, uint64_t log_bytes, uint64_t seq
            (sequences > 0 && log_bytes >= LOG_GROWTH_FACTOR * copies * estimate_bytes(store));
 }
 
-static void note_if_read(void *arg, const struct gb_item *item, double weight)
-{
-    (void)weight;
-    bool *any_read = arg;
-    if (gb_heat_stored(atomic_load(&item->accesses)) > 0) {
-        *any_read = true;
-    }
-}
-
 bool gb_checkpoint_saves_reads(struct goblin *store, uint64_t log_bytes)
 {
     const uint64_t live_bytes = gb_segments_live_bytes(&store->segments);
@@ -67,10 +58,8 @@ bool gb_checkpoint_saves_reads(struct goblin *store, uint64_t log_bytes)
     if (!will_evict || log_bytes < live_bytes / PER_TURNOVER) {
         return false;
     }
-    bool is_read = false;
-    gb_catalog_sample(store, note_if_read, &is_read);
     const uint64_t copies = gb_min(store->drive_count, GB_CHECKPOINT_COPIES);
-    return is_read && log_bytes >= READS_GROWTH_FACTOR * copies * estimate_bytes(store);
+    return log_bytes >= READS_GROWTH_FACTOR * copies * estimate_bytes(store);
 }
 
 /* ---- space --------------------------------------------------------------------------------- */

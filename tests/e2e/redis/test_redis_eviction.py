@@ -192,15 +192,23 @@ def test_a_cluster_refuses_volatile_mode(site):
     assert refusal.returncode != 0 and "--store-mode" in refusal.stderr, refusal
 
 
-def test_a_cache_keeps_read_keys_through_a_kill(site):
+def check_read_keys_outlast_a_kill(site, read_count):
     site.start(size="64M")
     fill(site, "hot", 100)
-    read(site, "hot", range(100), times=4)
+    read(site, "hot", range(read_count), times=4)
     fill(site, "page", 5500)
     until(lambda: os.path.exists(f"{site.directory}/store/CHECKPOINT"), "a checkpoint")
     restart(site, kill=True, size="64M")
     fill(site, "later", 4000)
-    expect([count(site, "hot", range(100)), count(site, "page", range(100))], [100, 0])
+    expect([count(site, "hot", range(read_count)), count(site, "page", range(100))], [read_count, 0])
+
+
+def test_a_cache_keeps_read_keys_through_a_kill(site):
+    check_read_keys_outlast_a_kill(site, 100)
+
+
+def test_a_cache_keeps_its_only_read_key_through_a_kill(site):
+    check_read_keys_outlast_a_kill(site, 1)
 
 
 def test_a_smaller_cache_keeps_read_keys(site):
