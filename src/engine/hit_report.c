@@ -314,11 +314,6 @@ void gb_hit_report_update(struct goblin *store)
     }
 }
 
-uint64_t gb_hit_report_hits(struct goblin *store)
-{
-    return read_totals(store).hits;
-}
-
 /* ---- the report ------------------------------------------------------------------------------ */
 
 static double sum_of_zones(const double *counts, enum gb_zone first, enum gb_zone last)

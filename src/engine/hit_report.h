@@ -12,7 +12,4 @@ void gb_hit_report_fini(struct goblin *store);
 /* Adds the gets and evictions since the last call. Threads: any. */
 void gb_hit_report_update(struct goblin *store);
 
-/* Returns the exact number of hits since the store was opened. Threads: any. */
-uint64_t gb_hit_report_hits(struct goblin *store);
-
 #endif

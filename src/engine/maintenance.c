@@ -511,7 +511,7 @@ static void *run_checkpointer(void *arg)
         if (gb_now_ns() >= due_ns) {
             is_due = gb_checkpoint_is_due(store, written_bytes(store) - written, now - sequence);
             due_ns = gb_now_ns() + period_ns;
-        } else if (follows_turnover && now != sequence && gb_hit_report_hits(store) > 0) {
+        } else if (follows_turnover && now != sequence) {
             is_due = gb_checkpoint_saves_reads(store, written_bytes(store) - written);
         }
         if (is_due) {

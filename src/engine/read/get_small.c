@@ -34,9 +34,10 @@ static inline void count_request(struct goblin_reader *reader)
 static GB_ALWAYS_INLINE void count_access(struct goblin_reader *reader, unsigned flags,
                                           struct gb_item *item, uint64_t hash)
 {
-    const struct goblin *store = reader->store;
+    struct goblin *store = reader->store;
     uint32_t epoch = atomic_load_explicit(&store->residency.epoch, memory_order_relaxed);
     (void)gb_heat_touch_sampled(item, epoch, 4, reader->ticks % 4 == 0);
+    gb_residency_note_count(&store->residency);
     if (__builtin_expect(gb_hot_keys_advance(&reader->hot) ||
                              gb_key_sample_wants_hit(&store->evictions.sample, hash) ||
                              gb_item_ram_only(item),

@@ -52,6 +52,9 @@ bool gb_checkpoint_is_due(struct goblin *store, uint64_t log_bytes, uint64_t seq
 
 bool gb_checkpoint_saves_reads(struct goblin *store, uint64_t log_bytes)
 {
+    if (!atomic_load_explicit(&store->residency.has_counts, memory_order_relaxed)) {
+        return false;
+    }
     const uint64_t live_bytes = gb_segments_live_bytes(&store->segments);
     const bool will_evict =
         live_bytes > store->options.size_bytes / 2 || gb_key_limit_fill(store) > 0.5;

@@ -103,6 +103,9 @@ static struct gb_item *make_bare_item(struct goblin *store, const struct gb_entr
     gb_item_init_state(item, record);
     gb_store_note_expiry(store, record->expires_ms);
     atomic_init(&item->accesses, entry->heat);
+    if (gb_heat_stored(entry->heat) > 0) {
+        gb_residency_note_count(&store->residency);
+    }
     memcpy(gb_item_key(item), entry->key, record->key_len);
     if (extents != NULL) {
         gb_store_le64(gb_item_key(item) + record->key_len, record->extent_count);

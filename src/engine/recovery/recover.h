@@ -58,8 +58,7 @@ size_t gb_checkpoint_entry_bytes(const struct gb_item *item);
 bool gb_checkpoint_is_due(struct goblin *store, uint64_t log_bytes, uint64_t sequences);
 
 /* Only checkpoints keep the access counts, without which a crash lets the most read objects be
- * evicted. Returns whether a store that evicts, and has had hits, needs one for that, whatever the
- * period says. */
+ * evicted. Returns whether a store that evicts needs one for that, whatever the period says. */
 bool gb_checkpoint_saves_reads(struct goblin *store, uint64_t log_bytes);
 /* Returns how many slots of the drive must stay without a file to leave space for a checkpoint. */
 uint64_t gb_checkpoint_slots_needed(struct goblin *store, const struct gb_drive *drive);

@@ -192,22 +192,49 @@ def test_a_cluster_refuses_volatile_mode(site):
     assert refusal.returncode != 0 and "--store-mode" in refusal.stderr, refusal
 
 
+def checkpoint_time(site):
+    try:
+        return os.stat(f"{site.directory}/store/CHECKPOINT").st_mtime_ns
+    except FileNotFoundError:
+        return None
+
+
 def check_read_keys_outlast_a_kill(site, read_count):
-    site.start(size="64M")
-    fill(site, "hot", 100)
-    read(site, "hot", range(read_count), times=4)
+    before = checkpoint_time(site)
     fill(site, "page", 5500)
-    until(lambda: os.path.exists(f"{site.directory}/store/CHECKPOINT"), "a checkpoint")
+    until(lambda: checkpoint_time(site) not in (before, None), "a checkpoint")
     restart(site, kill=True, size="64M")
     fill(site, "later", 4000)
     expect([count(site, "hot", range(read_count)), count(site, "page", range(100))], [read_count, 0])
 
 
 def test_a_cache_keeps_read_keys_through_a_kill(site):
+    site.start(size="64M")
+    fill(site, "hot", 100)
+    read(site, "hot", range(100), times=4)
     check_read_keys_outlast_a_kill(site, 100)
 
 
 def test_a_cache_keeps_its_only_read_key_through_a_kill(site):
+    site.start(size="64M")
+    fill(site, "hot", 1)
+    read(site, "hot", [0], times=4)
+    check_read_keys_outlast_a_kill(site, 1)
+
+
+def test_a_cache_keeps_a_touched_key_through_a_kill(site):
+    site.start(size="64M")
+    fill(site, "hot", 1)
+    memcached = site.memcached()
+    expect([memcached(b"touch hot0 0") for _ in range(4)], [b"TOUCHED"] * 4)
+    check_read_keys_outlast_a_kill(site, 1)
+
+
+def test_a_cache_keeps_a_key_read_before_a_restart_through_a_kill(site):
+    site.start(size="64M")
+    fill(site, "hot", 1)
+    read(site, "hot", [0], times=4)
+    restart(site, size="64M")
     check_read_keys_outlast_a_kill(site, 1)
 
 

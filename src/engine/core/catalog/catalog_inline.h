@@ -94,6 +94,7 @@ static inline unsigned gb_catalog_touch(struct goblin *store, const struct gb_it
 {
     uint32_t epoch = atomic_load_explicit(&store->residency.epoch, memory_order_relaxed);
     unsigned count = gb_heat_touch((struct gb_item *)(uintptr_t)item, epoch);
+    gb_residency_note_count(&store->residency);
     if (!gb_arena_contains(&store->arena, item)) {
         gb_packed_save_heat(store->packed, item);
     }

@@ -94,6 +94,7 @@ struct gb_residency {
     /* Maintenance ticks since spare_target was last too low or changed. Owned by that thread. */
     uint32_t calm_ticks;
     _Atomic uint32_t epoch;          /* each new epoch halves all access counts */
+    _Atomic bool has_counts;         /* some object has had an access count since the open */
     _Atomic uint64_t epoch_requests; /* requests since the epoch began */
 };
 
@@ -192,6 +193,14 @@ static inline unsigned gb_heat_touch_sampled(struct gb_item *item, uint32_t epoc
 static inline unsigned gb_heat_touch(struct gb_item *item, uint32_t epoch)
 {
     return gb_heat_touch_sampled(item, epoch, 16, true);
+}
+
+/* Records that an object gets an access count. Only the first call dirties the cache line. */
+static inline void gb_residency_note_count(struct gb_residency *residency)
+{
+    if (!atomic_load_explicit(&residency->has_counts, memory_order_relaxed)) {
+        atomic_store_explicit(&residency->has_counts, true, memory_order_relaxed);
+    }
 }
 
 /* Adds `requests` to the current epoch, and starts a new one after about six per object. */
