@@ -222,6 +222,16 @@ def test_a_cache_keeps_its_only_read_key_through_a_kill(site):
     check_read_keys_outlast_a_kill(site, 1)
 
 
+def test_a_cache_writes_no_checkpoint_for_access_counts_until_a_key_is_read(site):
+    site.start(size="64M")
+    before = checkpoint_time(site)
+    fill(site, "page", 5500)
+    time.sleep(2)  # the checkpointer looks ten times a second
+    expect(checkpoint_time(site), before)
+    read(site, "page", [5499], times=4)
+    until(lambda: checkpoint_time(site) != before, "a checkpoint")
+
+
 def test_a_cache_keeps_a_touched_key_through_a_kill(site):
     site.start(size="64M")
     fill(site, "hot", 1)
