@@ -75,7 +75,7 @@ static inline uint64_t gb_place_offset(uint64_t place)
 /* The superblock of a drive, which the code calls its *identity*. */
 struct gb_identity {
     uint32_t version;
-    unsigned char store_id[16];
+    [[gnu::nonstring]] unsigned char store_id[16];
     uint32_t drive; /* index of this directory among the drives */
     uint32_t drive_count;
     uint32_t first_slot; /* slots of this drive: [first_slot, first_slot + slot_count) */
@@ -107,7 +107,7 @@ int gb_identity_decode(struct gb_identity *identity, const unsigned char *block)
 /* ---- segment header and footer ------------------------------------------------------------- */
 
 struct gb_segment_header {
-    unsigned char store_id[16];
+    [[gnu::nonstring]] unsigned char store_id[16];
     uint32_t slot;
     uint32_t lane;
     uint64_t generation; /* sequence number drawn when it was opened: unique, rising */

@@ -14,7 +14,7 @@
 #define GB_BATCHES_NAME "BATCHES"
 
 struct gb_settled {
-    unsigned char store_id[16];
+    [[gnu::nonstring]] unsigned char store_id[16];
     uint64_t settled; /* batches up to this number are valid, unless a VOID cancels them */
 };
 
@@ -27,7 +27,7 @@ int gb_settled_decode(struct gb_settled *settled, const unsigned char *block);
  * segments, then those that list the objects, then an end chunk. A checkpoint is valid only if the
  * end chunk is last and every checksum matches. */
 struct gb_checkpoint_head {
-    unsigned char store_id[16];
+    [[gnu::nonstring]] unsigned char store_id[16];
     /* Every record up to this sequence is either covered by the checkpoint's entries or stored in a
      * segment that the checkpoint does not list. */
     uint64_t sequence;

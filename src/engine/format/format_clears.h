@@ -14,7 +14,7 @@
 #define GB_CLEARS_GROUPS 16u
 
 struct gb_clears_block {
-    unsigned char store_id[16];
+    [[gnu::nonstring]] unsigned char store_id[16];
     uint64_t before[GB_CLEARS_GROUPS]; /* the group's objects with a lower sequence are cleared */
 };
 

@@ -34,7 +34,7 @@ struct gb_state_clock {
 
 /* The first block: the run state. */
 struct gb_state_block {
-    unsigned char store_id[16];
+    [[gnu::nonstring]] unsigned char store_id[16];
     bool open;             /* a process may be writing to the store */
     bool copied;           /* the directory was copied while the store was open */
     bool restoring;        /* a restore has begun and not finished */
@@ -53,14 +53,14 @@ struct gb_state_block {
 
 /* The second block: a bit for each of the drive's slots whose file must exist. */
 struct gb_state_files {
-    unsigned char store_id[16];
+    [[gnu::nonstring]] unsigned char store_id[16];
     uint64_t epoch;
     unsigned char bits[GB_STATE_FILES_BYTES];
 };
 
 /* The third block: the boot of the system in which the store was last opened for writing. */
 struct gb_state_boot {
-    unsigned char store_id[16];
+    [[gnu::nonstring]] unsigned char store_id[16];
     uint64_t id;
     uint64_t first_sequence; /* records below it were written in an earlier boot */
 };

@@ -164,9 +164,15 @@ char *gb_mc_write_meta(char *to, const struct gb_mc_request *request, const char
         }
     }
     if (object != NULL && request->verb == GB_MC_MG) {
-        to = gb_mc_write_text(to, object->sent ? GB_MC_LITERAL(" Z") : GB_MC_LITERAL(""));
-        to = gb_mc_write_text(to, object->stale ? GB_MC_LITERAL(" X") : GB_MC_LITERAL(""));
-        to = gb_mc_write_text(to, object->won ? GB_MC_LITERAL(" W") : GB_MC_LITERAL(""));
+        if (object->sent) {
+            to = gb_mc_write_text(to, GB_MC_LITERAL(" Z"));
+        }
+        if (object->stale) {
+            to = gb_mc_write_text(to, GB_MC_LITERAL(" X"));
+        }
+        if (object->won) {
+            to = gb_mc_write_text(to, GB_MC_LITERAL(" W"));
+        }
     }
     return write_crlf(to);
 }

@@ -352,7 +352,7 @@ static void queue_prepare__refuses_more_than_its_depth(void **state)
     struct fixture *fx = *state;
     struct gb_file *file = open_new(fx, "depth");
     struct gb_queue *queue = new_queue(fx, 3);
-    unsigned char bytes[4] = "abcd";
+    unsigned char bytes[4] = {'a', 'b', 'c', 'd'};
     for (unsigned i = 0; i < 3; i++) {
         prepare(fx, queue, GB_OP_WRITE, file, &bytes[i], RANGE(i, 1));
     }
@@ -522,7 +522,7 @@ static void queue_eventfd__is_readable_while_events_wait(void **state)
     assert_int_equal(fx->ops->queue_reap(queue, events, 4, 0), 0);
     assert_false(readable(fd, 0));
     struct gb_file *file = open_new(fx, "evented");
-    unsigned char bytes[4] = "abcd";
+    unsigned char bytes[4] = {'a', 'b', 'c', 'd'};
     for (unsigned i = 0; i < 4; i++) {
         prepare(fx, queue, GB_OP_WRITE, file, &bytes[i], RANGE(i, 1));
     }
