@@ -1,12 +1,20 @@
 # Goblin: one library target per module (see ARCHITECTURE.md).
 # docs/reference/building.md lists the options.
-cmake_minimum_required(VERSION 3.22)
+cmake_minimum_required(VERSION 4.4)
 set(version_header ${CMAKE_CURRENT_SOURCE_DIR}/include/goblin/version.h)
 set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${version_header})
 file(STRINGS ${version_header} version REGEX "^#define GOBLIN_VERSION_STRING")
 string(REGEX MATCH "[0-9]+\\.[0-9]+\\.[0-9]+" version "${version}")
 project(goblin VERSION ${version} LANGUAGES C
     DESCRIPTION "an object store and cache for hosts with little RAM and a fast local SSD")
+
+set(minimum_GNU 16)
+set(minimum_Clang 22)
+if(NOT CMAKE_C_COMPILER_VERSION VERSION_GREATER_EQUAL "${minimum_${CMAKE_C_COMPILER_ID}}")
+    message(FATAL_ERROR "Goblin needs GCC ${minimum_GNU} or Clang ${minimum_Clang}, but "
+        "${CMAKE_C_COMPILER} is ${CMAKE_C_COMPILER_ID} ${CMAKE_C_COMPILER_VERSION}. "
+        "Set CC to a newer compiler, and use a new build directory.")
+endif()
 
 # Inside another project, the default is the library alone, built with that project's settings.
 include(CMakeDependentOption)
@@ -22,7 +30,7 @@ set(GOBLIN_SANITIZE "" CACHE STRING "address,undefined | thread | (empty)")
 option(GOBLIN_COVERAGE "count the lines and branches that run (gcc only)" OFF)
 option(GOBLIN_FUZZ "build libFuzzer targets (clang only)" OFF)
 
-set(CMAKE_C_STANDARD 17)
+set(CMAKE_C_STANDARD 23)
 set(CMAKE_C_STANDARD_REQUIRED ON)
 set(CMAKE_C_EXTENSIONS OFF)
 if(PROJECT_IS_TOP_LEVEL)

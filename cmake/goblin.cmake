@@ -52,25 +52,19 @@ function(goblin_room name)
     endforeach()
 endfunction()
 
-# A file of a room as bytes in its library: const unsigned char <symbol>[], const size_t <symbol>_len.
-function(goblin_embed room name symbol)
-    set(source ${PROJECT_SOURCE_DIR}/src/${room}/${name})
-    set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${source})
-    goblin_embed_file(${room} ${source} ${symbol})
-endfunction()
-
-function(goblin_embed_file room source symbol)
-    get_filename_component(name ${source} NAME)
-    file(READ ${source} hex HEX)
-    string(REGEX REPLACE "([0-9a-f][0-9a-f])" "0x\\1," bytes "${hex}")
+# Adds the bytes of the file `source` to a room's library, as `const unsigned char <symbol>[]` and
+# `const size_t <symbol>_len`.
+function(goblin_embed room source symbol)
     set(made ${PROJECT_BINARY_DIR}/embedded/${symbol}.c)
-    file(CONFIGURE OUTPUT ${made} CONTENT "/* ${name} */
+    file(CONFIGURE OUTPUT ${made} CONTENT [[
 #include <stddef.h>
 extern const unsigned char ${symbol}[];
 extern const size_t ${symbol}_len;
-const unsigned char ${symbol}[] = {${bytes}};
+const unsigned char ${symbol}[] = {
+#embed "${source}"
+};
 const size_t ${symbol}_len = sizeof(${symbol});
-")
+]])
     target_sources(goblin_${room} PRIVATE ${made})
 endfunction()
 

@@ -18,7 +18,7 @@ goblin_room(server goblin_proto goblin_backup PkgConfig::UV goblin_llhttp
     PkgConfig::GNUTLS PkgConfig::CURL goblin_rpc PkgConfig::NGHTTP2 PkgConfig::ZLIB
     PkgConfig::EXPAT PkgConfig::GOBLIN_URING)
 include(${CMAKE_CURRENT_LIST_DIR}/optional.cmake)
-goblin_embed(server http/admin/status.html gb_http_page)
+goblin_embed(server ${PROJECT_SOURCE_DIR}/src/server/http/admin/status.html gb_http_page)
 
 # The guards in src/cluster are written for this one version; older ones lose acknowledged writes.
 pkg_check_modules(RAFT QUIET IMPORTED_TARGET raft=0.22.1)

@@ -46,4 +46,5 @@ execute_process(COMMAND ${PROTOC} -I${rpc} -I${proto_scratch}
     goblin_kv.proto goblin_admin.proto goblin_coordination.proto health.proto reflection.proto
     reflection_v1alpha.proto
     WORKING_DIRECTORY ${rpc} COMMAND_ERROR_IS_FATAL ANY)
-goblin_embed_file(rpc ${proto_scratch}/descriptors gb_rpc_descriptors)
+file(COPY_FILE ${proto_scratch}/descriptors ${proto_include}/descriptors ONLY_IF_DIFFERENT)
+goblin_embed(rpc ${proto_include}/descriptors gb_rpc_descriptors)
