@@ -482,7 +482,7 @@ static void churn_fini(struct gb_churn *churn)
 
 int gb_cmd_churn(int argc, char **argv)
 {
-    struct goblin_error error = {{0}};
+    struct goblin_error error = {};
     struct gb_churn *churn = calloc(1, sizeof(*churn));
     if (!churn) {
         fprintf(stderr, "goblin-bench churn: out of memory\n");

@@ -15,7 +15,6 @@
 #define GB_BENCH_CHURN_H
 
 #include <limits.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdio.h>

@@ -116,7 +116,7 @@ static int run_event_case(struct bench *bench, enum gb_cbench_topology topology,
                                     .leader_reads = which == GB_CBENCH_OVERLOAD ? GB_CBENCH_QUORUM
                                                                                 : GB_CBENCH_LEASE,
                                     .event_case = which};
-    struct gb_cbench_watches plan[GB_CBENCH_WATCH_ROWS] = {{0}};
+    struct gb_cbench_watches plan[GB_CBENCH_WATCH_ROWS] = {};
     size_t count = which == GB_CBENCH_WATCHERS ? gb_cbench_watchers_plan(&bench->options, plan) : 1;
     int rc = 0;
     for (size_t i = 0; rc >= 0 && i < count; i++) {
@@ -286,8 +286,8 @@ static bool check_result(int rc, const struct goblin_error *error)
 
 int gb_cmd_cluster(int argc, char **argv)
 {
-    struct bench bench = {0};
-    struct goblin_error error = {{0}};
+    struct bench bench = {};
+    struct goblin_error error = {};
     int rc = gb_cbench_options_parse(&bench.options, argc, argv, &error);
     if (rc != 0) {
         return check_result(rc, &error) ? 0 : 2;

@@ -94,7 +94,7 @@ static void init_groups(struct case_measurement *run, unsigned clients)
     gb_histogram_init(&run->groups[WRITERS].latency_ns);
     gb_histogram_init(&run->groups[READERS].latency_ns);
     run->seconds = 0;
-    run->cost = (struct cost){0};
+    run->cost = (struct cost){};
 }
 
 /* Adds the CPU time used so far, multiplied by `sign`, to run->cost. A call with -1 before an

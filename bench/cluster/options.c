@@ -136,7 +136,7 @@ static const struct gb_option flags[] = {
                   "the goblin program (default: beside goblin-bench, else from PATH)"),
     GB_OPTION_ROW(NAME, "etcd", gb_cbench_options, programs[GB_CBENCH_ETCD], "PATH",
                   "the etcd program (default: from PATH)"),
-    {0},
+    {},
 };
 
 unsigned gb_cbench_cases_of(const struct gb_cbench_options *options,

@@ -100,8 +100,8 @@ static void deliver_due(struct packet_queue *queue, int64_t now_ns)
 void *gb_wan_route(void *wan)
 {
     struct gb_wan *network = wan;
-    struct packet_queue queue = {0};
-    struct pollfd devices[GB_WAN_NODES_MAX + 1] = {0};
+    struct packet_queue queue = {};
+    struct pollfd devices[GB_WAN_NODES_MAX + 1] = {};
     /* Reduce the timer slack to 1 microsecond, so that delays are accurate. */
     (void)prctl(PR_SET_TIMERSLACK, 1000UL);
     for (unsigned i = 0; i < network->endpoints; i++) {

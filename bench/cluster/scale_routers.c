@@ -49,7 +49,7 @@ static void configure_twemproxy(FILE *file)
 static int start_router(struct gb_scale_run *run, struct gb_net_server *router)
 {
     char program[PATH_MAX];
-    struct gb_net_argv argv = {0};
+    struct gb_net_argv argv = {};
     if (gb_net_server_find_program(router->name, program) < 0) {
         return gb_explain_fail(&run->error, -ENOENT, "%s is not installed", router->name);
     }

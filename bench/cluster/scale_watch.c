@@ -71,8 +71,7 @@ static int64_t run_watchers(struct gb_scale_run *run, struct round round,
         (void)snprintf(watch->prefix, sizeof(watch->prefix), "%02x",
                        (round.first + started % round.prefixes) % PREFIXES);
         watch->until_ns = gb_scale_deadline(run);
-        watch->connection =
-            gb_cbench_nodes_connect(nodes, nodes->leader, &(struct goblin_error){{0}});
+        watch->connection = gb_cbench_nodes_connect(nodes, nodes->leader, &(struct goblin_error){});
         if (watch->connection == NULL ||
             pthread_create(&watcher->thread, NULL, run_watcher, watcher) != 0) {
             gb_explain_set(&watch->error, "cannot start a thread");
@@ -162,7 +161,7 @@ static int run_round(struct gb_scale_run *run, struct round round,
 int gb_scale_watch_start(struct gb_scale_run *run)
 {
     const struct gb_cbench_options *options = run->nodes->options;
-    struct gb_scale_digest expected[PREFIXES] = {{0}};
+    struct gb_scale_digest expected[PREFIXES] = {};
     for (uint64_t number = 0; number < options->keys; number++) {
         char text[GB_CBENCH_KEY_TEXT];
         struct goblin_slice key = gb_cbench_key(text, number);

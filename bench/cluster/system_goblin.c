@@ -37,7 +37,7 @@ static int prepare(const struct gb_cbench_nodes *nodes, unsigned id, struct gb_n
     const struct gb_cbench_options *options = nodes->options;
     char peer[GB_CBENCH_ADDRESS_TEXT];
     char grpc[GB_CBENCH_ADDRESS_TEXT];
-    struct gb_net_argv init = {0};
+    struct gb_net_argv init = {};
     /* Watches may take up to half of the network memory, at about 2 KiB each, and their events need
      * additional memory. */
     uint64_t network_bytes =
@@ -256,7 +256,7 @@ static bool drain(int fd, int64_t until_ns, uint64_t *bytes)
 static int backup(struct gb_scale_run *run, uint64_t *bytes)
 {
     char address[GB_CBENCH_ADDRESS_TEXT];
-    struct gb_net_argv argv = {0};
+    struct gb_net_argv argv = {};
     int ends[2];
     pid_t pid = 0;
     gb_net_argv_add(&argv, "%s", run->nodes->program);

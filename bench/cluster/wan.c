@@ -137,7 +137,7 @@ void gb_wan_close(struct gb_wan *wan)
 double gb_wan_cpu_s(const struct gb_wan *wan)
 {
     clockid_t clock = 0;
-    struct timespec used = {0};
+    struct timespec used = {};
     if (pthread_getcpuclockid(wan->router, &clock) == 0) {
         (void)clock_gettime(clock, &used);
     }

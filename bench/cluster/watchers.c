@@ -129,7 +129,7 @@ static void send_put(struct watchers_run *run, unsigned index)
 {
     struct watchers_writer *writer = &run->writers[index];
     char key[NAME_TEXT];
-    unsigned char value[VALUE_BYTES] = {0};
+    unsigned char value[VALUE_BYTES] = {};
     int len = snprintf(key, sizeof(key), "w/%08" PRIu64 "/%u", written_prefix(run), index);
     const struct goblin_client_op op = {
         .kind = GOBLIN_CLIENT_PUT, .key = {key, (size_t)len}, .value = {value, sizeof(value)}};
@@ -157,7 +157,7 @@ static void poll_once(struct watchers_run *run, struct goblin_client *client)
     if (now_ns - run->idle_polled_ns > IDLE_POLL_NS) {
         run->idle_polled_ns = now_ns;
         (void)goblin_client_poll(run->idle, 0);
-        if (gb_cbench_nodes_check(run->nodes, &(struct goblin_error){{0}}) < 0) {
+        if (gb_cbench_nodes_check(run->nodes, &(struct goblin_error){}) < 0) {
             fail(run, "a node has ended, or the run was interrupted");
         }
     }
@@ -194,7 +194,7 @@ static void start_watch(struct watchers_run *run, struct goblin_client *client,
 
 static struct gb_net_usage leader_usage(struct watchers_run *run)
 {
-    struct gb_net_usage usage = {0};
+    struct gb_net_usage usage = {};
     if (gb_net_server_usage(&run->nodes->servers[run->nodes->leader], &usage) < 0) {
         fail(run, "the leader has ended");
     }

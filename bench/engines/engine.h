@@ -15,7 +15,6 @@
 #ifndef GB_BENCH_ENGINE_H
 #define GB_BENCH_ENGINE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

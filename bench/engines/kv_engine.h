@@ -10,7 +10,6 @@
 #ifndef GB_BENCH_KV_ENGINE_H
 #define GB_BENCH_KV_ENGINE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -334,7 +334,7 @@ static int kv_settle(void *engine, uint64_t until_ns, struct goblin_error *error
 static void kv_version(void *engine, char *text, size_t text_len)
 {
     const struct lmdb_kv *lmdb = engine;
-    int parts[3] = {0};
+    int parts[3] = {};
     (void)lmdb->calls.version(&parts[0], &parts[1], &parts[2]);
     snprintf(text, text_len, "%d.%d.%d", parts[0], parts[1], parts[2]);
 }

@@ -194,7 +194,7 @@ static int kv_multiget(void *session, const struct gb_kv_bytes *keys, unsigned c
 {
     struct rocksdb_kv *rocksdb = session;
     const char *names[GB_KV_BATCH_MAX] = {NULL};
-    size_t name_lens[GB_KV_BATCH_MAX] = {0};
+    size_t name_lens[GB_KV_BATCH_MAX] = {};
     char *values[GB_KV_BATCH_MAX];
     size_t lens[GB_KV_BATCH_MAX];
     char *texts[GB_KV_BATCH_MAX];

@@ -8,7 +8,6 @@
 #ifndef GB_BENCH_ROCKSDB_API_H
 #define GB_BENCH_ROCKSDB_API_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

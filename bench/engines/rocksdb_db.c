@@ -17,7 +17,7 @@ enum {
 int gb_rocksdb_db_init(struct gb_rocksdb_db *rocks, enum gb_rocksdb_use use, const char *library,
                        struct goblin_error *error)
 {
-    *rocks = (struct gb_rocksdb_db){0};
+    *rocks = (struct gb_rocksdb_db){};
     int rc = gb_rocksdb_api_open(&rocks->api, use, library, error);
     if (rc < 0) {
         return rc;

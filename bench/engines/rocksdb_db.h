@@ -7,8 +7,6 @@
 #ifndef GB_BENCH_ROCKSDB_DB_H
 #define GB_BENCH_ROCKSDB_DB_H
 
-#include <stdbool.h>
-
 #include "bench/engines/peer.h"
 #include "bench/engines/rocksdb_api.h"
 

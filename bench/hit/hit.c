@@ -287,7 +287,7 @@ static int run_with_kill(struct gb_hit_run run, enum hit_cache_kind which, struc
     if (rc < 0 || row->gets == 0) {
         return rc;
     }
-    struct gb_hit_row after = {0};
+    struct gb_hit_row after = {};
     run.part = GB_HIT_AFTER_KILL;
     rc = run_cache(&run, which, &after, error);
     row->hits_after_kill = after.hits;
@@ -358,7 +358,7 @@ free_payload:
 static int measure_workload(const struct gb_hit_options *options, enum gb_hit_workload workload,
                             struct hit_table *table, struct goblin_error *error)
 {
-    struct gb_hit_trace trace = {0};
+    struct gb_hit_trace trace = {};
     double percent = options->percent;
     int rc;
     table->comparison = comparison_of(options);
@@ -384,7 +384,7 @@ static int measure_workload(const struct gb_hit_options *options, enum gb_hit_wo
 static int measure_all(const struct gb_hit_options *options, const char *command,
                        struct goblin_error *error)
 {
-    struct hit_table tables[GB_HIT_WORKLOADS] = {{0}};
+    struct hit_table tables[GB_HIT_WORKLOADS] = {};
     const int first = options->workload == 0 ? 0 : options->workload - 1;
     const int count = options->workload == 0 && options->trace == NULL ? GB_HIT_SMALL : 1;
     uint64_t free_bytes = 0;
@@ -451,7 +451,7 @@ int gb_cmd_hit_ratio(int argc, char **argv)
                                      .memcached = "memcached",
                                      .memcached_options = "",
                                      .memcached_pause_ms = 4};
-    struct goblin_error error = {{0}};
+    struct goblin_error error = {};
     char command[PATH_MAX];
     gb_flags_command(command, sizeof(command), argc, argv);
     int rc = gb_flags_parse(flags, &options, argc, argv, &error);

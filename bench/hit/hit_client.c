@@ -76,7 +76,7 @@ int gb_hit_client_open(struct gb_hit_client *client, const struct gb_net_argv *a
 int gb_hit_client_close(struct gb_hit_client *client, int result, const char *version,
                         struct gb_hit_row *row)
 {
-    struct gb_net_usage usage = {0};
+    struct gb_net_usage usage = {};
     if (result == 0 && gb_net_server_usage(&client->server, &usage) < 0) {
         result = gb_hit_client_fail(client, "request for statistics");
     }
@@ -89,7 +89,7 @@ int gb_hit_client_close(struct gb_hit_client *client, int result, const char *ve
     }
     (void)gb_net_server_stop(&client->server);
     if (result < 0) {
-        *row = (struct gb_hit_row){0};
+        *row = (struct gb_hit_row){};
         gb_explain_scrub(&client->error);
         snprintf(row->note, sizeof(row->note), "not measured: %s", client->error.text);
     } else {

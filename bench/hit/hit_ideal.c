@@ -132,7 +132,7 @@ int gb_hit_ideal_run(const struct gb_hit_trace *trace, enum gb_hit_policy policy
     for (uint32_t queue = 0; queue < QUEUES; queue++) {
         nodes[queue] = (struct node){.previous = queue, .next = queue};
     }
-    struct ideal cache = {policy, capacity_bytes, corpus->sizes, nodes, {0}};
+    struct ideal cache = {policy, capacity_bytes, corpus->sizes, nodes, {}};
     int rc = gb_hit_replay(trace, &(struct gb_hit_cache){get, put, NULL, &cache}, row);
     free(nodes);
     return rc;

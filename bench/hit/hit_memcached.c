@@ -97,7 +97,7 @@ static int start_server(struct gb_hit_client *client, enum gb_hit_extstore extst
     if (options->no_memcached) {
         return gb_explain_fail(&client->error, -ECANCELED, "--no-memcached");
     }
-    struct gb_net_argv argv = {0};
+    struct gb_net_argv argv = {};
     int rc = gb_hit_client_prepare(client, options->memcached, "--memcached", &argv);
     gb_net_argv_add(&argv, "-l%s", gb_net_server_host(&client->server));
     gb_net_argv_add(&argv, "-p%u", client->server.port);

@@ -62,8 +62,8 @@ int gb_hit_replay_part(const struct gb_hit_run *run, const struct gb_hit_cache *
     if (run->part == GB_HIT_AFTER_KILL) {
         return replay_range(trace, sample_at, trace->count, cache, row);
     }
-    struct gb_hit_row warm_up = {0};
-    struct gb_hit_row sample = {0};
+    struct gb_hit_row warm_up = {};
+    struct gb_hit_row sample = {};
     int rc = replay_range(trace, 0, trace->warm_up_count, cache, &warm_up);
     if (rc >= 0) {
         rc = cache->count(cache->arg, &warm_up.counters);

@@ -37,7 +37,7 @@ void gb_hit_trace_fini(struct gb_hit_trace *trace)
 {
     gb_corpus_build_fini(&trace->objects);
     free(trace->requests);
-    *trace = (struct gb_hit_trace){0};
+    *trace = (struct gb_hit_trace){};
 }
 
 /* Sets an object's size, and updates the totals of the corpus. */

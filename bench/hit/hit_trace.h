@@ -13,7 +13,6 @@
 #ifndef GB_BENCH_HIT_TRACE_H
 #define GB_BENCH_HIT_TRACE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 

@@ -28,7 +28,7 @@ static int start_server(struct gb_hit_client *client)
                                     "",
                                     "--maxmemory-policy",
                                     "allkeys-lfu"};
-    struct gb_net_argv argv = {0};
+    struct gb_net_argv argv = {};
     int rc = gb_hit_client_prepare(client, run->options->valkey, "--valkey", &argv);
     if (rc < 0) {
         return rc;

@@ -178,7 +178,7 @@ static struct gb_kv_config make_config(const struct kv *kv, const struct kv_colu
 
 /* Runs the task in the child process and exits. The child ignores SIGINT, which the parent handles,
  * and is killed when the parent dies. */
-static _Noreturn void run_child(const struct gb_kv_task *task, pid_t parent)
+[[noreturn]] static void run_child(const struct gb_kv_task *task, pid_t parent)
 {
     signal(SIGINT, SIG_IGN);
     signal(SIGTERM, SIG_DFL);
@@ -471,7 +471,7 @@ static int write_reports(const struct kv *kv, struct goblin_error *error)
 
 static int run_benchmark(struct kv *kv, struct goblin_error *error)
 {
-    struct goblin_error ignored_error = {{0}};
+    struct goblin_error ignored_error = {};
     int rc = prepare(kv, error);
     for (uint64_t round = 0; round < kv->options.repeat && rc == 0; round++) {
         for (size_t i = 0; i < kv->options.workload_count && rc == 0; i++) {
@@ -491,7 +491,7 @@ static int run_benchmark(struct kv *kv, struct goblin_error *error)
 
 int gb_cmd_kv(int argc, char **argv)
 {
-    struct goblin_error error = {{0}};
+    struct goblin_error error = {};
     struct kv *kv = calloc(1, sizeof(*kv));
     if (!kv) {
         fprintf(stderr, "goblin-bench kv: out of memory\n");

@@ -19,7 +19,6 @@
 #define GB_BENCH_KV_H
 
 #include <limits.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdio.h>

@@ -107,7 +107,7 @@ static double median_rate(const struct gb_kv_row *rows, size_t count, const stru
 /* Prints the comparison of median rates, then the handicaps of each build. */
 static void print_headlines(const struct gb_kv_row *rows, size_t count, FILE *out)
 {
-    struct gb_versus versus = {0};
+    struct gb_versus versus = {};
     for (size_t i = 0; i < count; i++) {
         char engine[GB_VERSUS_NAME];
         char measure[GB_VERSUS_NAME];

@@ -61,7 +61,7 @@ static double cpu_seconds(void)
  * them. */
 static uint64_t written_bytes(void)
 {
-    struct gb_procfs_io io = {0};
+    struct gb_procfs_io io = {};
     return gb_procfs_io(&io) == 0 ? io.write_bytes : 0;
 }
 

@@ -13,7 +13,6 @@
 #define GB_BENCH_KV_STEP_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "bench/engines/kv_engine.h"

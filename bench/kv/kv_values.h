@@ -17,7 +17,6 @@
 #ifndef GB_BENCH_KV_VALUES_H
 #define GB_BENCH_KV_VALUES_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -109,7 +109,7 @@ static int open_with_arena_ratio(struct gb_micro_store *store,
 static int measure_puts(const struct gb_micro_options *options, struct micro_result *result,
                         struct goblin_error *error)
 {
-    struct gb_micro_store store = {0};
+    struct gb_micro_store store = {};
     struct goblin_stats before;
     struct goblin_stats after;
     double seconds = 0;
@@ -375,7 +375,7 @@ static const struct gb_option micro_flags[] = {
 
 static int run_cases(const struct gb_micro_options *options, struct goblin_error *error)
 {
-    struct micro_result result = {0};
+    struct micro_result result = {};
     int rc = measure_ram(options, &result, error);
     if (rc >= 0) {
         rc = measure_puts(options, &result, error);
@@ -402,7 +402,7 @@ static int run_cases(const struct gb_micro_options *options, struct goblin_error
 int gb_cmd_micro(int argc, char **argv)
 {
     struct gb_micro_options options = {.scale = 1};
-    struct goblin_error error = {{0}};
+    struct goblin_error error = {};
     int rc = gb_flags_parse(micro_flags, &options, argc, argv, &error);
     if (rc == 1) {
         printf(

@@ -12,7 +12,6 @@
 #define GB_BENCH_MICRO_H
 
 #include <limits.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -51,7 +51,7 @@ static void *write_checkpoint(void *arg)
  * row with the longest put, and stores the elapsed time in *len_ns. */
 static int measure_puts(struct checkpoint_bench_run *run, const char *name, uint64_t *len_ns)
 {
-    unsigned char value[VALUE_BYTES] = {0};
+    unsigned char value[VALUE_BYTES] = {};
     struct goblin_stats before;
     struct goblin_stats after;
     uint64_t longest_ns = 0;
@@ -99,7 +99,7 @@ static int run_round(struct checkpoint_bench_run *run)
  * segment, so that every further put needs reclaimed space. */
 static int fill(struct gb_micro_store *store, struct goblin_error *error)
 {
-    struct goblin_stats stats = {0};
+    struct goblin_stats stats = {};
     double seconds;
     int rc = gb_micro_store_load(store, 0, store->objects, error);
     /* `count` also seeds the random keys, so change it in each iteration. */
@@ -187,7 +187,7 @@ static const struct gb_option flags[] = {
 int gb_cmd_checkpoint(int argc, char **argv)
 {
     struct checkpoint_bench_settings settings = {.objects = 2000000, .rounds = 5};
-    struct goblin_error error = {{0}};
+    struct goblin_error error = {};
     int rc = gb_flags_parse(flags, &settings, argc, argv, &error);
     if (rc == 1) {
         printf("Usage: goblin-bench checkpoint --dir SCRATCH [flags]\n\n"

@@ -361,11 +361,11 @@ static void print_step(const struct gb_micro_store *store, const char *name, dou
 /* Runs `walk` on a second thread while this one puts and gets random keys, and prints a row. */
 static int measure_walk(struct gb_micro_store *store, const char *name, void *(*walk)(void *))
 {
-    unsigned char value[SCALE_VALUE_BYTES] = {0};
+    unsigned char value[SCALE_VALUE_BYTES] = {};
     char key[GB_MICRO_KEY_BYTES + 1];
     struct density_job job = {.store = store};
     struct goblin_reader *reader = NULL;
-    struct goblin_buffer buffer = {0};
+    struct goblin_buffer buffer = {};
     struct gb_rng rng;
     pthread_t thread;
     uint64_t put_ns = 0;
@@ -491,7 +491,7 @@ int gb_cmd_density(int argc, char **argv)
                                                           [PART_SCALE] = measure_scale};
     struct density_settings settings = {
         .paths_dir = "/usr", .memory_bytes = 32 * GB_MIB, .objects = 1000000, .rounds = 5};
-    struct goblin_error error = {{0}};
+    struct goblin_error error = {};
     int rc = gb_flags_parse(flags, &settings, argc, argv, &error);
     if (rc == 1) {
         printf("Usage: goblin-bench density --dir SCRATCH [flags]\n\n"

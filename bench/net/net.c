@@ -66,7 +66,7 @@ static int run_cases(struct gb_net *net, struct goblin_error *error)
 {
     int rc = 0;
     for (size_t i = 0; i < net->options.case_count && !gb_interrupt_seen(); i++) {
-        struct goblin_error case_error = {{0}};
+        struct goblin_error case_error = {};
         int result = net->options.cases[i]->run(net, &case_error);
         if (result < 0 && rc == 0) {
             rc = result;
@@ -106,7 +106,7 @@ static int write_reports(const struct gb_net *net, struct goblin_error *error)
 static int run_benchmark(struct gb_net *net, struct goblin_error *error)
 {
     char goblin[PATH_MAX];
-    struct goblin_error report_error = {{0}};
+    struct goblin_error report_error = {};
     find_goblin(net, goblin);
     int rc = make_scratch(net, error);
     if (rc >= 0) {
@@ -125,7 +125,7 @@ static int run_benchmark(struct gb_net *net, struct goblin_error *error)
 
 int gb_cmd_net(int argc, char **argv)
 {
-    struct goblin_error error = {{0}};
+    struct goblin_error error = {};
     struct gb_net *net = calloc(1, sizeof(*net));
     if (!net) {
         fprintf(stderr, "goblin-bench net: out of memory\n");

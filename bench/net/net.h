@@ -26,7 +26,6 @@
 #define GB_BENCH_NET_H
 
 #include <limits.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdio.h>

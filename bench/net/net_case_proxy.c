@@ -78,12 +78,12 @@ static const struct {
     enum proxy_case_client client;
     struct gb_net_http http;
 } proxy_workloads[] = {
-    {"hit, 1 KiB", KIB_1, BUILT_IN, {0}},
-    {"hit, 16 KiB", KIB_16, BUILT_IN, {0}},
-    {"hit, 128 KiB", KIB_128, BUILT_IN, {0}},
-    {"hit, 1 MiB", MIB_1, BUILT_IN, {0}},
-    {"hit, 128 KiB, wrk", KIB_128, WRK, {0}},
-    {"hit, 1 MiB, wrk", MIB_1, WRK, {0}},
+    {"hit, 1 KiB", KIB_1, BUILT_IN, {}},
+    {"hit, 16 KiB", KIB_16, BUILT_IN, {}},
+    {"hit, 128 KiB", KIB_128, BUILT_IN, {}},
+    {"hit, 1 MiB", MIB_1, BUILT_IN, {}},
+    {"hit, 128 KiB, wrk", KIB_128, WRK, {}},
+    {"hit, 1 MiB, wrk", MIB_1, WRK, {}},
     {"TLS hit, 1 KiB", KIB_1, BUILT_IN, {.tls = true}},
     {"TLS hit, 128 KiB", KIB_128, BUILT_IN, {.tls = true}},
     {"uncacheable, 16 KiB", KIB_16, BUILT_IN, {.prefix = GB_NET_ORIGIN_PASS}},

@@ -12,7 +12,6 @@
 #define GB_BENCH_NET_CONN_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

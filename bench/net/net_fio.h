@@ -5,7 +5,6 @@
 #ifndef GB_BENCH_NET_FIO_H
 #define GB_BENCH_NET_FIO_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "bench/net/net_load.h"

@@ -42,7 +42,7 @@ int gb_net_helper_fio(struct gb_net_fixture *fixture, const struct gb_net_worklo
         .pin = net->options.pin,
     };
     struct gb_net_counters *counters = malloc(sizeof(*counters));
-    struct goblin_error why = {{0}};
+    struct goblin_error why = {};
     double cpu_s = 0;
     int rc = counters ? 0 : -ENOMEM;
     if (rc == 0 && gb_net_fio_run(&fio, counters, &cpu_s, &why) < 0) {

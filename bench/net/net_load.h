@@ -23,7 +23,6 @@
 #ifndef GB_BENCH_NET_LOAD_H
 #define GB_BENCH_NET_LOAD_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "bench/net/net_reply.h"
@@ -130,8 +129,7 @@ const struct gb_histogram *gb_net_counters_latencies(const struct gb_net_counter
  * Errors: the errno of a socket or thread call; -ENOMEM; -EINTR; -ETIMEDOUT if a thread has
  * requests in flight and receives nothing for 30 s.
  */
-__attribute__((warn_unused_result)) int gb_net_load_run(const struct gb_net_load *load,
-                                                        struct gb_net_counters *counters,
-                                                        struct goblin_error *error);
+[[nodiscard]] int gb_net_load_run(const struct gb_net_load *load, struct gb_net_counters *counters,
+                                  struct goblin_error *error);
 
 #endif

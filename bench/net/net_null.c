@@ -9,7 +9,6 @@
 #include "bench/util/net_socket.h"
 
 #include <errno.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -6,7 +6,6 @@
 #ifndef GB_BENCH_NET_ROW_H
 #define GB_BENCH_NET_ROW_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "bench/net/net_load.h"

@@ -98,7 +98,7 @@ static int release_on_error(struct gb_net_set *set, int rc, struct goblin_error 
 int gb_net_set_init(struct gb_net_set *set, const struct gb_net_set_options *options,
                     struct goblin_error *error)
 {
-    *set = (struct gb_net_set){0};
+    *set = (struct gb_net_set){};
     int rc = make_corpus(&set->corpus, options);
     if (rc >= 0) {
         rc = make_schedule(set, options);
@@ -120,7 +120,7 @@ int gb_net_set_study(struct gb_net_set *set, double scale, double zipf, uint64_t
                      struct goblin_error *error)
 {
     struct gb_corpus_options options;
-    *set = (struct gb_net_set){0};
+    *set = (struct gb_net_set){};
     gb_corpus_defaults(&options);
     options.scale = scale;
     options.zipf_exponent = zipf;
@@ -140,7 +140,7 @@ void gb_net_set_fini(struct gb_net_set *set)
     }
     gb_schedule_fini(&set->schedule);
     gb_corpus_fini(&set->corpus);
-    *set = (struct gb_net_set){0};
+    *set = (struct gb_net_set){};
 }
 
 /* ---- files --------------------------------------------------------------------------------- */

@@ -111,7 +111,7 @@ static int read_and_compare(const struct relative_options *options, int argc, ch
                             struct goblin_error *error)
 {
     const char *names[GB_RELATIVE_SOURCES_MAX] = {NULL};
-    struct gb_relative_rows rows = {0};
+    struct gb_relative_rows rows = {};
     int rc = read_sources(argc, argv, names, &rows, error);
     if (rc >= 0) {
         rc = compare_versions(options, &rows, names, error);
@@ -123,7 +123,7 @@ static int read_and_compare(const struct relative_options *options, int argc, ch
 int gb_cmd_relative(int argc, char **argv)
 {
     struct relative_options options = {.threshold = DEFAULT_THRESHOLD};
-    struct goblin_error error = {{0}};
+    struct goblin_error error = {};
     int first = argc;
     int status = 2;
     int rc = gb_flags_parse_bare(relative_flags, &options, argc, argv, &first, &error);

@@ -17,7 +17,6 @@
 #ifndef GB_BENCH_RELATIVE_H
 #define GB_BENCH_RELATIVE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdio.h>

@@ -20,7 +20,7 @@ enum { ROWS_INITIAL_CAPACITY = 64, FILE_MAX_BYTES = 64 << 20 };
 void gb_relative_rows_fini(struct gb_relative_rows *rows)
 {
     free(rows->items);
-    *rows = (struct gb_relative_rows){0};
+    *rows = (struct gb_relative_rows){};
 }
 
 int gb_relative_rows_add(struct gb_relative_rows *rows, const struct gb_relative_row *row,
@@ -307,7 +307,7 @@ struct gb_relative_ratio gb_relative_ratio(const struct gb_relative_table *table
 {
     const struct gb_relative_cell *cell = &table->cells[line][column];
     const struct gb_relative_cell *base = &table->cells[line][table->base];
-    struct gb_relative_ratio ratio = {0};
+    struct gb_relative_ratio ratio = {};
     if (cell->count == 0 || base->count == 0 || base->median <= 0) {
         return ratio;
     }

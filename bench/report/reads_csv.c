@@ -4,7 +4,7 @@
 #include <ctype.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <stdbool.h>
+#include <stdckdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -296,8 +296,7 @@ static bool parse_number(const char **cursor, char end_mark, uint64_t *out)
         return false;
     }
     for (; isdigit((unsigned char)*at); at++) {
-        if (__builtin_mul_overflow(value, 10, &value) ||
-            __builtin_add_overflow(value, (uint64_t)(*at - '0'), &value)) {
+        if (ckd_mul(&value, value, 10) || ckd_add(&value, value, (uint64_t)(*at - '0'))) {
             return false;
         }
     }
@@ -343,7 +342,7 @@ static int parse_chunks(struct gb_reads_reader *reader, const char *text, struct
             return gb_csv_fail(&reader->csv, error, "chunk %zu is not bytes:ready_ns",
                                out->chunk_count + 1);
         }
-        if (__builtin_add_overflow(total, chunk.bytes, &total) || chunk.ready_ns < ready_ns) {
+        if (ckd_add(&total, total, chunk.bytes) || chunk.ready_ns < ready_ns) {
             return gb_csv_fail(&reader->csv, error, "chunk %zu is out of order",
                                out->chunk_count + 1);
         }
@@ -434,7 +433,7 @@ static int parse_row(struct gb_reads_reader *reader, struct gb_read *out,
     uint64_t *const numbers[COLUMNS] = {
         [SLICE] = &out->slice, [INDEX] = &out->index,       [OBJECT] = &out->object,
         [BYTES] = &out->bytes, [FIRST_NS] = &out->first_ns, [LAST_NS] = &out->last_ns};
-    *out = (struct gb_read){0};
+    *out = (struct gb_read){};
     int result = gb_csv_check_width(csv, reader->width, error);
     if (result >= 0) {
         result = parse_engine(reader, out, error);

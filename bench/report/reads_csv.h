@@ -23,7 +23,6 @@
 #ifndef GB_BENCH_READS_CSV_H
 #define GB_BENCH_READS_CSV_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -52,8 +51,7 @@ struct gb_reads_writer;
 /* Creates the file and writes the header. With `append`, continues an existing file and writes the
  * header only if the file is empty. Owns: the caller owns *out until it closes the writer. Errors:
  * the errno of open, -ENOMEM. */
-__attribute__((warn_unused_result)) int gb_reads_writer_open(const char *path, int append,
-                                                             struct gb_reads_writer **out);
+[[nodiscard]] int gb_reads_writer_open(const char *path, int append, struct gb_reads_writer **out);
 /* Buffers one row. After a write error, this and every later call return that error. */
 int gb_reads_writer_add(struct gb_reads_writer *writer, const struct gb_read *read);
 /* Writes the buffered rows to the kernel, so that a crash of the process loses no finished row. */
@@ -66,14 +64,12 @@ struct gb_reads_reader;
 
 /* Opens the file and finds its header. Owns: the caller owns *out until it closes the reader.
  * Errors: the errno of open, -EINVAL, -ENOMEM. */
-__attribute__((warn_unused_result)) int gb_reads_reader_open(const char *path,
-                                                             struct gb_reads_reader **out,
-                                                             struct goblin_error *error);
+[[nodiscard]] int gb_reads_reader_open(const char *path, struct gb_reads_reader **out,
+                                       struct goblin_error *error);
 /* Reads the next row into *out. Returns 1, 0 at the end of the file, or -EINVAL with the message
  * "file:line: reason". */
-__attribute__((warn_unused_result)) int gb_reads_reader_next(struct gb_reads_reader *reader,
-                                                             struct gb_read *out,
-                                                             struct goblin_error *error);
+[[nodiscard]] int gb_reads_reader_next(struct gb_reads_reader *reader, struct gb_read *out,
+                                       struct goblin_error *error);
 /* Returns true if the file has no chunk times. The reader then assumes that 16 KiB arrive with the
  * first byte and the rest with the last. */
 bool gb_reads_reader_assumes_chunks(const struct gb_reads_reader *reader);

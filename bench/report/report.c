@@ -173,9 +173,9 @@ static void read_cpu_model(char *model, size_t model_bytes)
 void gb_report_machine(struct gb_json *json, const char *directory)
 {
     char model[256];
-    struct utsname system = {0};
-    struct sysinfo memory = {0};
-    struct statfs files = {0};
+    struct utsname system = {};
+    struct sysinfo memory = {};
+    struct statfs files = {};
     read_cpu_model(model, sizeof(model));
     (void)uname(&system);
     (void)sysinfo(&memory);

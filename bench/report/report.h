@@ -8,7 +8,6 @@
 #ifndef GB_BENCH_REPORT_H
 #define GB_BENCH_REPORT_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdio.h>

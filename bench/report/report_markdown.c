@@ -1,6 +1,5 @@
 /* Writes report.md: tables of the results, followed by the plots. */
 #include <errno.h>
-#include <stdbool.h>
 #include <string.h>
 
 #include "base/bits.h"

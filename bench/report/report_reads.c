@@ -3,7 +3,6 @@
  * sample of times to first and last byte, and throughput over time.
  */
 #include <errno.h>
-#include <stdbool.h>
 #include <stdlib.h>
 #include <string.h>
 

@@ -3,7 +3,6 @@
 
 #include <errno.h>
 #include <math.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
 #include <strings.h>
@@ -109,8 +108,8 @@ int gb_simulate_plot(const struct gb_simulation *simulation, const char *directo
     char title[GB_GNUPLOT_TEXT];
     struct gb_gnuplot_legend legend = {
         .subject = subject, .unit = "MiB/s", .count = simulation->engine_count};
-    _Static_assert((int)GB_SIMULATE_ENGINES_MAX <= (int)GB_GNUPLOT_SERIES_MAX,
-                   "every engine is in the legend");
+    static_assert((int)GB_SIMULATE_ENGINES_MAX <= (int)GB_GNUPLOT_SERIES_MAX,
+                  "every engine is in the legend");
     (void)snprintf(subject, sizeof(subject), "Ideal link of %g Mbit/s",
                    (double)simulation->rates_bps[0] / 1e6);
     for (size_t i = 0; i < legend.count; i++) {

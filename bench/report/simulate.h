@@ -9,7 +9,6 @@
 #ifndef GB_BENCH_SIMULATE_H
 #define GB_BENCH_SIMULATE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -40,9 +39,8 @@ struct gb_simulation {
 /* Reads the file once, and adds every request to its engine's link at each rate. The caller has set
  * the rates and zeroed engine_count. The struct is large, so keep it off the stack. Errors: those
  * of reads_csv.h, or -E2BIG for too many engines. */
-__attribute__((warn_unused_result)) int gb_simulate_run(struct gb_simulation *simulation,
-                                                        const char *reads_path,
-                                                        struct goblin_error *error);
+[[nodiscard]] int gb_simulate_run(struct gb_simulation *simulation, const char *reads_path,
+                                  struct goblin_error *error);
 
 /* Fills `rates_bps` with the rates of the plot in ascending order: 100 Mbit/s to 100 Gbit/s, in ten
  * steps per decade. Returns their number, which is at most `capacity`. */

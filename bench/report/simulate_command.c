@@ -4,7 +4,6 @@
  */
 #include <errno.h>
 #include <limits.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -52,7 +51,7 @@ static int parse_options(struct simulate_options *options, int argc, char **argv
         GB_OPTION_ROW(TEXT, "out", simulate_options, directory, "DIR", NULL),
         GB_OPTION_ROW(FLAG, "no-plot", simulate_options, no_plot, NULL, NULL),
         {.name = "help", .letter = 'h', .kind = GB_OPTION_HELP},
-        {0},
+        {},
     };
     *options = (struct simulate_options){.rate_bps = STUDY_RATE_BPS};
     struct goblin_error error;
@@ -168,7 +167,7 @@ int gb_cmd_simulate(int argc, char **argv)
         (void)fputs("goblin-bench simulate: not enough memory\n", stderr);
         return EXIT_FAILURE;
     }
-    struct goblin_error error = {{0}};
+    struct goblin_error error = {};
     simulation->rates_bps[0] = options.rate_bps;
     simulation->rate_count = 1;
     /* Both the plot and the JSON member "curve" need the whole range of rates. */

@@ -6,7 +6,6 @@
 #ifndef GB_BENCH_VERSUS_H
 #define GB_BENCH_VERSUS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdio.h>
 

@@ -178,7 +178,7 @@ void gb_bound_fini(struct gb_bound *bound)
 void gb_bound_evaluate(const struct gb_bound *bound, const struct gb_schedule *schedule,
                        uint64_t first, uint64_t count, struct gb_bound_cost *out)
 {
-    *out = (struct gb_bound_cost){0};
+    *out = (struct gb_bound_cost){};
     uint64_t end = range_end(schedule, first, count);
     for (uint64_t i = first; i < end; i++) {
         uint32_t object = schedule->objects[i];

@@ -16,7 +16,6 @@
 #ifndef GB_BENCH_BOUND_H
 #define GB_BENCH_BOUND_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -75,16 +74,13 @@ struct gb_bound_cost {
  *
  * Owns: gb_bound_fini frees bound->is_whole. Errors: -ENOMEM.
  */
-__attribute__((warn_unused_result)) int gb_bound_init(struct gb_bound *bound,
-                                                      const struct gb_bound_options *options);
+[[nodiscard]] int gb_bound_init(struct gb_bound *bound, const struct gb_bound_options *options);
 void gb_bound_fini(struct gb_bound *bound);
 
 /* Makes the plan of the study's fixed policy, in which every object keeps a head of `head_bytes`
  * and no more. There is no budget; resident_bytes reports the memory needed. Errors: -ENOMEM. */
-__attribute__((warn_unused_result)) int gb_bound_init_fixed(struct gb_bound *bound,
-                                                            const struct gb_corpus *corpus,
-                                                            uint64_t head_bytes,
-                                                            const struct gb_cost_curve *curve);
+[[nodiscard]] int gb_bound_init_fixed(struct gb_bound *bound, const struct gb_corpus *corpus,
+                                      uint64_t head_bytes, const struct gb_cost_curve *curve);
 
 /* Computes the cost of requests [first, first + count) under the plan. A `count` of 0 means all
  * requests from `first` on. */

@@ -585,7 +585,7 @@ static void study_fini(struct gb_study *study)
 
 int gb_cmd_study(int argc, char **argv)
 {
-    struct goblin_error error = {{0}};
+    struct goblin_error error = {};
     struct gb_study *study = calloc(1, sizeof(*study));
     struct gb_cgroup *group = calloc(1, sizeof(*group));
     int status = 1;

@@ -16,7 +16,6 @@
 #define GB_BENCH_STUDY_H
 
 #include <limits.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "bench/engines/engine.h"

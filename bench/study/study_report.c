@@ -31,8 +31,7 @@ struct notes {
 };
 
 /* Appends a note, or drops it if the list is full. */
-__attribute__((format(printf, 2, 3))) static void add_note(struct notes *notes, const char *format,
-                                                           ...)
+[[gnu::format(printf, 2, 3)]] static void add_note(struct notes *notes, const char *format, ...)
 {
     if (notes->count < NOTES_MAX) {
         va_list arguments;

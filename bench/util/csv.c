@@ -7,6 +7,7 @@
 #include <ctype.h>
 #include <errno.h>
 #include <stdarg.h>
+#include <stdckdint.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -137,7 +138,7 @@ static int read_continuation_lines(struct gb_csv *csv, struct goblin_error *erro
 static char find_separator(const char *line)
 {
     static const char candidates[] = "\t;,|";
-    size_t counts[sizeof(candidates)] = {0};
+    size_t counts[sizeof(candidates)] = {};
     bool is_quoted = false;
     for (; *line != '\0'; line++) {
         const char *candidate = strchr(candidates, *line);
@@ -335,8 +336,7 @@ int gb_csv_parse_uint(const struct gb_csv *csv, int column, const char *what, ui
     const char *at = text;
     bool overflows = false;
     for (*value = 0; isdigit((unsigned char)*at) && !overflows; at++) {
-        overflows = __builtin_mul_overflow(*value, 10, value) ||
-                    __builtin_add_overflow(*value, (uint64_t)(*at - '0'), value);
+        overflows = ckd_mul(value, *value, 10) || ckd_add(value, *value, (uint64_t)(*at - '0'));
     }
     if (at > text && !overflows &&
         (*at == '\0' || strcmp(at, ".0") == 0 || strcmp(at, ".00") == 0)) {

@@ -17,7 +17,6 @@
 #ifndef GB_BENCH_CSV_H
 #define GB_BENCH_CSV_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdio.h>
@@ -60,16 +59,15 @@ void gb_csv_fini(struct gb_csv *csv);
 
 /* Reads the next non-empty row. Returns 1, or 0 at the end of the file. Errors: -EINVAL, -EIO,
  * -ENOMEM. */
-__attribute__((warn_unused_result)) int gb_csv_next(struct gb_csv *csv, struct goblin_error *error);
+[[nodiscard]] int gb_csv_next(struct gb_csv *csv, struct goblin_error *error);
 
 /* Declares that the current row belongs to the table, and keeps its separator for the rest of the
  * file. From then on a quoted field may span lines, and a misplaced quote is an error. */
 void gb_csv_begin_table(struct gb_csv *csv);
 
 /* Formats a message about the current row into `error` and returns -EINVAL. */
-__attribute__((format(printf, 3, 4))) int gb_csv_fail(const struct gb_csv *csv,
-                                                      struct goblin_error *error,
-                                                      const char *format, ...);
+[[gnu::format(printf, 3, 4)]] int gb_csv_fail(const struct gb_csv *csv, struct goblin_error *error,
+                                              const char *format, ...);
 
 /* Returns 0 if the row has at least `width` fields and any further ones are empty; otherwise
  * -EINVAL. */

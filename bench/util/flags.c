@@ -83,7 +83,7 @@ static void explain_rejection(const struct gb_option_rejection *rejection,
 int gb_flags_parse_bare(const struct gb_option *flags, void *target, int argc, char **argv,
                         int *first, struct goblin_error *error)
 {
-    static const struct gb_option help[] = {{.name = "help", .kind = GB_OPTION_HELP}, {0}};
+    static const struct gb_option help[] = {{.name = "help", .kind = GB_OPTION_HELP}, {}};
     static const struct gb_option_syntax syntax = {.first_match_wins = true,
                                                    .explain = explain_rejection};
     const struct gb_option_group groups[] = {{"", flags, target}, {"", help, target}};

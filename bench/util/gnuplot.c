@@ -134,9 +134,8 @@ const char *gb_gnuplot_title(char text[GB_GNUPLOT_TEXT], const struct gb_gnuplot
     return text;
 }
 
-__attribute__((format(printf, 3, 0))) static int write_script(const char *directory,
-                                                              const char *name, const char *format,
-                                                              va_list arguments)
+[[gnu::format(printf, 3, 0)]] static int write_script(const char *directory, const char *name,
+                                                      const char *format, va_list arguments)
 {
     char path[PATH_MAX];
     int len = snprintf(path, sizeof(path), "%s/%s.gp", directory, name);

@@ -17,7 +17,6 @@
 #ifndef GB_BENCH_GNUPLOT_H
 #define GB_BENCH_GNUPLOT_H
 
-#include <stdbool.h>
 #include <stdio.h>
 
 #include "bench/util/histogram.h"
@@ -57,9 +56,9 @@ const char *gb_gnuplot_title(char text[GB_GNUPLOT_TEXT], const struct gb_gnuplot
  *
  * Errors: the errno of writing the script; -EIO if gnuplot rejects the commands.
  */
-__attribute__((format(printf, 4, 5))) int gb_gnuplot_draw(const char *directory, const char *name,
-                                                          struct goblin_error *error,
-                                                          const char *format, ...);
+[[gnu::format(printf, 4, 5)]] int gb_gnuplot_draw(const char *directory, const char *name,
+                                                  struct goblin_error *error, const char *format,
+                                                  ...);
 
 /* Writes the complementary cumulative distribution of the histogram as the rows of a gnuplot data
  * block, and ends the block. Each row has a latency in microseconds and the fraction of `times_ns`

@@ -5,8 +5,6 @@
 #ifndef GB_BENCH_INTERRUPT_H
 #define GB_BENCH_INTERRUPT_H
 
-#include <stdbool.h>
-
 /* Installs the handlers; from then on the two signals only set the flag. Threads: affects the whole
  * process. */
 void gb_interrupt_catch(void);

@@ -147,8 +147,8 @@ static void set_up_child(const struct gb_net_server *server, unsigned cores, pid
 }
 
 /* Turns the child into the server: calls the built-in main function, or executes the program. */
-static _Noreturn void exec_server(const struct gb_net_server *server,
-                                  const struct gb_net_argv *argv)
+[[noreturn]] static void exec_server(const struct gb_net_server *server,
+                                     const struct gb_net_argv *argv)
 {
     if (server->own) {
         signal(SIGTERM, SIG_DFL); /* the inherited handlers only set a flag */
@@ -256,7 +256,7 @@ int gb_net_server_usage(const struct gb_net_server *server, struct gb_net_usage 
     if (count <= 0) {
         return -ECHILD;
     }
-    *usage = (struct gb_net_usage){0};
+    *usage = (struct gb_net_usage){};
     uint64_t shared_max = 0;
     for (int i = 0; i < count; i++) {
         struct gb_procfs_cost cost;

@@ -9,7 +9,6 @@
 #define GB_BENCH_NET_SERVER_H
 
 #include <limits.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/types.h>
@@ -28,8 +27,8 @@ struct gb_net_argv {
 };
 
 /* Appends one argument, formatted as by printf. Aborts if the struct is full. */
-__attribute__((format(printf, 2, 3))) void gb_net_argv_add(struct gb_net_argv *argv,
-                                                           const char *format, ...);
+[[gnu::format(printf, 2, 3)]] void gb_net_argv_add(struct gb_net_argv *argv, const char *format,
+                                                   ...);
 
 struct gb_net_server {
     const char *name; /* the peer's name, for messages; borrowed */

@@ -2,7 +2,6 @@
 #ifndef GB_BENCH_NET_SOCKET_H
 #define GB_BENCH_NET_SOCKET_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "bench/util/net_server.h"

@@ -55,7 +55,7 @@ int gb_scratch_remove(const char *path)
 
 /* The running total of gb_scratch_usage. It is thread-local because nftw passes no user argument to
  * its callback. */
-static _Thread_local uint64_t usage_bytes;
+static thread_local uint64_t usage_bytes;
 
 static int add_entry_usage(const char *path, const struct stat *status, int type,
                            struct FTW *position)

@@ -12,7 +12,6 @@
 #ifndef GB_BENCH_CHURN_COUNTERS_H
 #define GB_BENCH_CHURN_COUNTERS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "bench/util/histogram.h"

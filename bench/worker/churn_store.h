@@ -13,7 +13,6 @@
 #define GB_BENCH_CHURN_STORE_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "bench/worker/churn_counters.h"

@@ -121,7 +121,7 @@ void gb_worker_get_stats(const struct gb_worker_state *state, struct gb_engine_s
         state->worker->ops->stats(state->engine, stats);
     }
     if (!stats->known) {
-        struct gb_procfs_io io = {0};
+        struct gb_procfs_io io = {};
         gb_procfs_io(&io);
         stats->device_reads = io.reads - stats->bench_reads;
         stats->device_read_bytes = io.read_bytes;
@@ -232,11 +232,11 @@ static void send_reply(struct gb_worker_state *state, struct gb_worker_reply *re
 
 /* Runs the worker process: reports that it is ready, then executes orders until it receives
  * GB_WORKER_END or the socket closes. */
-static _Noreturn void worker_main(const struct gb_worker *worker)
+[[noreturn]] static void worker_main(const struct gb_worker *worker)
 {
     static const struct gb_worker_reply empty;
     struct gb_worker_state state;
-    struct gb_worker_order order = {0};
+    struct gb_worker_order order = {};
     struct gb_worker_reply reply = empty;
     signal(SIGINT, SIG_IGN);
     prctl(PR_SET_PDEATHSIG, SIGKILL);

@@ -56,7 +56,7 @@ static int update_counts(struct gb_worker_state *state, struct gb_worker_reply *
 {
     struct gb_churn_counts *counts = &state->worker->churn->counts;
     struct gb_engine_stats stats;
-    struct gb_procfs_io io = {0};
+    struct gb_procfs_io io = {};
     state->worker->ops->stats(state->engine, &stats);
     int rc = gb_procfs_io(&io);
     if (rc < 0) {

@@ -141,7 +141,7 @@ int gb_worker_populate(struct gb_worker_state *state, struct gb_worker_reply *re
         free(threads);
         return rc;
     }
-    struct gb_procfs_io before = {0};
+    struct gb_procfs_io before = {};
     gb_procfs_io(&before);
     gb_worker_get_stats(state, &reply->device);
     uint64_t started_ns = gb_clock_ns();

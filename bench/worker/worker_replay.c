@@ -16,7 +16,6 @@
 #include "bench/workload/samples.h"
 
 #include <errno.h>
-#include <stdbool.h>
 
 /* The state of one timed get. `chunks` points into the memory shared with the parent. */
 struct replay_get {
@@ -198,7 +197,7 @@ static int replay_requests(struct gb_worker_state *state, const struct gb_worker
 int gb_worker_replay(struct gb_worker_state *state, const struct gb_worker_order *order,
                      struct gb_worker_reply *reply)
 {
-    struct replay_get request = {0};
+    struct replay_get request = {};
     struct gb_engine_stats gained;
     if (order->count > state->worker->shared->record_capacity) {
         return -E2BIG;

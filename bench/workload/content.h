@@ -9,7 +9,6 @@
 #ifndef GB_BENCH_CONTENT_H
 #define GB_BENCH_CONTENT_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -31,13 +31,13 @@ void gb_corpus_fini(struct gb_corpus *corpus)
     free(corpus->directory);
     free(corpus->key_text);
     free(corpus->key_offsets);
-    *corpus = (struct gb_corpus){0};
+    *corpus = (struct gb_corpus){};
 }
 
 void gb_schedule_fini(struct gb_schedule *schedule)
 {
     free(schedule->objects);
-    *schedule = (struct gb_schedule){0};
+    *schedule = (struct gb_schedule){};
 }
 
 size_t gb_corpus_key(const struct gb_corpus *corpus, uint64_t object, char key[GB_CORPUS_KEY_MAX])
@@ -191,7 +191,7 @@ int gb_corpus_make(const struct gb_corpus_options *options, struct gb_corpus *co
         return result;
     }
     struct gb_corpus_build build;
-    struct gb_schedule new_schedule = {0};
+    struct gb_schedule new_schedule = {};
     uint32_t *counts = NULL;
     gb_corpus_build_init(&build);
     if (options->kind == GB_CORPUS_STUDY) {

@@ -17,7 +17,6 @@
 #ifndef GB_BENCH_CORPUS_H
 #define GB_BENCH_CORPUS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -85,10 +84,8 @@ void gb_corpus_defaults(struct gb_corpus_options *options);
  *
  * Owns: on success only, the caller frees them with gb_corpus_fini and gb_schedule_fini.
  */
-__attribute__((warn_unused_result)) int gb_corpus_make(const struct gb_corpus_options *options,
-                                                       struct gb_corpus *corpus,
-                                                       struct gb_schedule *schedule,
-                                                       struct goblin_error *error);
+[[nodiscard]] int gb_corpus_make(const struct gb_corpus_options *options, struct gb_corpus *corpus,
+                                 struct gb_schedule *schedule, struct goblin_error *error);
 
 void gb_corpus_fini(struct gb_corpus *corpus);
 void gb_schedule_fini(struct gb_schedule *schedule);

@@ -13,7 +13,7 @@ enum { INITIAL_CAPACITY = 1024 };
 
 void gb_corpus_build_init(struct gb_corpus_build *build)
 {
-    *build = (struct gb_corpus_build){0};
+    *build = (struct gb_corpus_build){};
 }
 
 void gb_corpus_build_fini(struct gb_corpus_build *build)
@@ -204,6 +204,6 @@ void gb_corpus_build_finish(struct gb_corpus_build *build, struct gb_corpus *cor
             corpus->max_bytes = corpus->sizes[i];
         }
     }
-    build->corpus = (struct gb_corpus){0};
+    build->corpus = (struct gb_corpus){};
     gb_corpus_build_fini(build);
 }

@@ -5,7 +5,6 @@
 #ifndef GB_BENCH_CORPUS_BUILD_H
 #define GB_BENCH_CORPUS_BUILD_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -29,17 +28,16 @@ void gb_corpus_build_fini(struct gb_corpus_build *build); /* not needed after fi
  * Errors: -ENOMEM; -E2BIG at 2^32 - 1 objects; -EINVAL for a key that is empty or longer than
  * GB_CORPUS_KEY_MAX.
  */
-__attribute__((warn_unused_result)) int gb_corpus_build_intern(struct gb_corpus_build *build,
-                                                               const char *key, size_t key_len,
-                                                               uint32_t *object);
+[[nodiscard]] int gb_corpus_build_intern(struct gb_corpus_build *build, const char *key,
+                                         size_t key_len, uint32_t *object);
 
 /* Returns the hash that the table uses. The trace reader also uses it to sample objects by key. */
 uint64_t gb_corpus_build_hash(const char *key, size_t key_len, uint64_t seed);
 
 /* Keeps `keep` randomly chosen objects and renumbers them in random order. With keep >= count it
  * only shuffles. Errors: -ENOMEM. */
-__attribute__((warn_unused_result)) int gb_corpus_build_sample(struct gb_corpus_build *build,
-                                                               uint64_t keep, uint64_t seed);
+[[nodiscard]] int gb_corpus_build_sample(struct gb_corpus_build *build, uint64_t keep,
+                                         uint64_t seed);
 
 /* Moves the corpus into *corpus, computes its total and maximum size, and frees the builder. */
 void gb_corpus_build_finish(struct gb_corpus_build *build, struct gb_corpus *corpus);

@@ -351,7 +351,7 @@ static int merge_classes(const struct size_class_plan *plans, uint64_t seed,
 int gb_corpus_study_list(struct gb_corpus_build *build, const struct gb_corpus_options *options,
                          uint64_t requests, uint32_t **counts)
 {
-    struct size_class_plan plans[CLASSES] = {{0}};
+    struct size_class_plan plans[CLASSES] = {};
     struct gb_rng rng;
     gb_rng_init(&rng, options->seed);
     int result = 0;

@@ -23,7 +23,6 @@
 #ifndef GB_BENCH_PAYLOAD_H
 #define GB_BENCH_PAYLOAD_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -50,8 +49,7 @@ uint64_t gb_payload_pool_bytes(uint64_t max_bytes);
  *
  * Errors: -EINVAL, -ENOMEM, or the errno of memfd_create or mmap.
  */
-__attribute__((warn_unused_result)) int gb_payload_init(struct gb_payload *payload, uint64_t seed,
-                                                        uint64_t pool_bytes);
+[[nodiscard]] int gb_payload_init(struct gb_payload *payload, uint64_t seed, uint64_t pool_bytes);
 void gb_payload_fini(struct gb_payload *payload);
 
 /* One thread's view of the pool. Threads: one at a time. Windows share no writable memory. */
@@ -63,8 +61,8 @@ struct gb_payload_window {
 };
 
 /* Maps a window onto `payload`, which must outlive it. Errors: the errno of mmap. */
-__attribute__((warn_unused_result)) int gb_payload_window_open(struct gb_payload_window *window,
-                                                               const struct gb_payload *payload);
+[[nodiscard]] int gb_payload_window_open(struct gb_payload_window *window,
+                                         const struct gb_payload *payload);
 void gb_payload_window_close(struct gb_payload_window *window);
 
 /* Returns bytes [offset, offset + len) of the value of `object`, which has `size` bytes, as one

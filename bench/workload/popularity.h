@@ -23,13 +23,12 @@ void gb_popularity_shuffle(struct gb_rng *rng, uint32_t *items, uint64_t count);
  * scan_share and seed. A shift redistributes the counts among objects of similar size, so that
  * other objects become popular while the returned bytes stay about the same. Scan requests replace
  * ordinary ones, so they do not lengthen the schedule. Errors: -ENOMEM. */
-__attribute__((warn_unused_result)) int gb_popularity_schedule(
-    const struct gb_corpus *corpus, const uint32_t *counts, const struct gb_corpus_options *options,
-    struct gb_schedule *out);
+[[nodiscard]] int gb_popularity_schedule(const struct gb_corpus *corpus, const uint32_t *counts,
+                                         const struct gb_corpus_options *options,
+                                         struct gb_schedule *out);
 
 /* Builds a schedule that reads every object once, in random order. Errors: -ENOMEM. */
-__attribute__((warn_unused_result)) int gb_popularity_each_once(const struct gb_corpus *corpus,
-                                                                uint64_t seed,
-                                                                struct gb_schedule *out);
+[[nodiscard]] int gb_popularity_each_once(const struct gb_corpus *corpus, uint64_t seed,
+                                          struct gb_schedule *out);
 
 #endif

@@ -7,7 +7,6 @@
 #ifndef GB_BENCH_SAMPLES_H
 #define GB_BENCH_SAMPLES_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -20,9 +20,8 @@ struct gb_workload_source {
 
 /* Opens `path` for reading through source->file. Errors, with a message: the errno of open; -ENOENT
  * if the decompressor is not installed. */
-__attribute__((warn_unused_result)) int gb_source_open(struct gb_workload_source *source,
-                                                       const char *path,
-                                                       struct goblin_error *error);
+[[nodiscard]] int gb_source_open(struct gb_workload_source *source, const char *path,
+                                 struct goblin_error *error);
 /* Closes the stream and waits for the decompressor. Returns -EIO with a message if the decompressor
  * failed, which indicates a damaged file. A caller that stopped reading early passes 0 for
  * `is_at_end`, and the failure that this causes is ignored. */

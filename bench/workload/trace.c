@@ -164,7 +164,7 @@ int gb_trace_read_stream(struct gb_corpus_build *build, const struct gb_corpus_o
                          FILE *file, const char *name, struct gb_schedule *schedule,
                          struct goblin_error *error)
 {
-    *schedule = (struct gb_schedule){0};
+    *schedule = (struct gb_schedule){};
     /* Keep the objects whose hashes are in the lowest fraction `scale` of the 64-bit range. */
     double keep = options->scale * 0x1p64;
     struct trace_reader trace_reader = {.build = build,
@@ -199,7 +199,7 @@ int gb_trace_read(struct gb_corpus_build *build, const struct gb_corpus_options 
                   struct gb_schedule *schedule, struct goblin_error *error)
 {
     struct gb_workload_source source;
-    *schedule = (struct gb_schedule){0};
+    *schedule = (struct gb_schedule){};
     int result = gb_source_open(&source, options->path, error);
     if (result < 0) {
         return result;

@@ -38,15 +38,15 @@
  * Errors: -EINVAL with the message "file:line: cause" ("file:record" for a binary trace); -E2BIG
  * for more than 2^32 - 1 objects or requests.
  */
-__attribute__((warn_unused_result)) int gb_trace_read(struct gb_corpus_build *build,
-                                                      const struct gb_corpus_options *options,
-                                                      struct gb_schedule *schedule,
-                                                      struct goblin_error *error);
+[[nodiscard]] int gb_trace_read(struct gb_corpus_build *build,
+                                const struct gb_corpus_options *options,
+                                struct gb_schedule *schedule, struct goblin_error *error);
 
 /* Like gb_trace_read, but reads an open stream; `name` is its name in messages. Returns 0 at the
  * end of the stream, or 1 if it stopped at options->requests. */
-__attribute__((warn_unused_result)) int gb_trace_read_stream(
-    struct gb_corpus_build *build, const struct gb_corpus_options *options, FILE *file,
-    const char *name, struct gb_schedule *schedule, struct goblin_error *error);
+[[nodiscard]] int gb_trace_read_stream(struct gb_corpus_build *build,
+                                       const struct gb_corpus_options *options, FILE *file,
+                                       const char *name, struct gb_schedule *schedule,
+                                       struct goblin_error *error);
 
 #endif

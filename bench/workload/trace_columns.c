@@ -410,7 +410,7 @@ static int read_row(struct gb_trace_columns *columns, struct gb_trace_entry *ent
     if (rc < 0) {
         /* The row may be the header, which concatenated files also repeat. If it is not, parse it
          * again to report the error. */
-        struct gb_trace_layout header = {0};
+        struct gb_trace_layout header = {};
         const struct gb_trace_layout *layout = &columns->layout;
         bool is_header = read_header(csv, &header, NULL) == 0 && header.width == layout->width &&
                          header.object == layout->object && header.size == layout->size &&

@@ -5,7 +5,6 @@
 #ifndef GB_BENCH_TRACE_COLUMNS_H
 #define GB_BENCH_TRACE_COLUMNS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

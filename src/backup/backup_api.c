@@ -84,7 +84,7 @@ int goblin_backup_sized(struct goblin *store, const struct goblin_backup_options
                         size_t options_size, size_t result_size)
 {
     struct goblin_backup_options own = {.write = NULL};
-    struct goblin_backup_result found = {0};
+    struct goblin_backup_result found = {};
     int rc = import_options(&own, sizeof(own), options, options_size, error);
     if (rc == 0) {
         if (store != NULL && own.write != NULL) {
@@ -124,7 +124,7 @@ int goblin_restore_sized(struct goblin *store, const struct goblin_restore_optio
                          size_t options_size, size_t result_size)
 {
     struct goblin_restore_options own = {.read = NULL};
-    struct goblin_backup_result found = {0};
+    struct goblin_backup_result found = {};
     int rc = import_options(&own, sizeof(own), options, options_size, error);
     if (rc == 0 && own.read == NULL) {
         rc = gb_explain_fail(error, -EINVAL, "a restore needs `read`");

@@ -22,7 +22,7 @@
 
 #include "base/assert.h"
 
-_Static_assert(GB_PARTS_KEY_BYTES == GOBLIN_KEY_MAX, "base cannot include that header");
+static_assert(GB_PARTS_KEY_BYTES == GOBLIN_KEY_MAX, "base cannot include that header");
 
 void gb_joined_close(struct gb_joined *joined, struct goblin_reader *reader)
 {
@@ -85,7 +85,7 @@ int gb_joined_open(struct gb_joined *joined, struct goblin *store, struct goblin
     struct goblin_info *info = &joined->info;
     for (uint64_t tried_version = 0;; tried_version = info->version) {
         gb_joined_close(joined, reader);
-        *info = (struct goblin_info){0};
+        *info = (struct goblin_info){};
         if (goblin_stat(store, key, info) != GOBLIN_OK || info->version == tried_version ||
             gb_parts_slots(info->marks, info->flags) == 0) {
             return 0;

@@ -5,7 +5,6 @@
 #ifndef GB_BASE_ADDRESS_H
 #define GB_BASE_ADDRESS_H
 
-#include <stdbool.h>
 #include <string.h>
 
 struct gb_address {

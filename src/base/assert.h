@@ -10,13 +10,12 @@
 #define GB_BASE_ASSERT_H
 
 #include <pthread.h>
-#include <stdbool.h>
 
 #ifndef GB_DEV_ASSERTS
 #define GB_DEV_ASSERTS 0
 #endif
 
-_Noreturn void gb_assert_failed(const char *expression, const char *file, int line);
+[[noreturn]] void gb_assert_failed(const char *expression, const char *file, int line);
 
 /* Returns whether some thread holds the mutex, which must not be recursive. POSIX offers no way to
  * find the owner. */

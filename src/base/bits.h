@@ -5,7 +5,6 @@
 #ifndef GB_BASE_BITS_H
 #define GB_BASE_BITS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <string.h>

@@ -9,7 +9,6 @@
 #ifndef GB_BASE_CLEAR_NOTE_H
 #define GB_BASE_CLEAR_NOTE_H
 
-#include <stdbool.h>
 #include <string.h>
 
 #define GB_CLEAR_NOTE_KEY  "\xffgb/clear-at"

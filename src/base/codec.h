@@ -5,7 +5,6 @@
 #ifndef GB_BASE_CODEC_H
 #define GB_BASE_CODEC_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include <goblin/slice.h>

@@ -11,7 +11,7 @@ void gb_explain_vset(struct goblin_error *error, const char *format, va_list arg
         return;
     }
     int saved_errno = errno;
-    struct goblin_error next = {{0}}; /* the arguments may point into *error */
+    struct goblin_error next = {}; /* the arguments may point into *error */
     (void)vsnprintf(next.text, sizeof(next.text), format, arguments);
     *error = next;
     errno = saved_errno;

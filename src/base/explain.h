@@ -14,22 +14,22 @@
 #include <goblin/error.h>
 
 /* Replaces the message. */
-__attribute__((format(printf, 2, 3))) void gb_explain_set(struct goblin_error *error,
-                                                          const char *format, ...);
-__attribute__((format(printf, 2, 0))) void gb_explain_vset(struct goblin_error *error,
-                                                           const char *format, va_list arguments);
+[[gnu::format(printf, 2, 3)]] void gb_explain_set(struct goblin_error *error, const char *format,
+                                                  ...);
+[[gnu::format(printf, 2, 0)]] void gb_explain_vset(struct goblin_error *error, const char *format,
+                                                   va_list arguments);
 
 /* Replaces the message and returns `code`. */
-__attribute__((format(printf, 3, 4))) int gb_explain_fail(struct goblin_error *error, int code,
-                                                          const char *format, ...);
+[[gnu::format(printf, 3, 4)]] int gb_explain_fail(struct goblin_error *error, int code,
+                                                  const char *format, ...);
 
 /* Replaces the message and returns GOBLIN_EOPTION. */
-__attribute__((format(printf, 2, 3))) int gb_explain_option(struct goblin_error *error,
-                                                            const char *format, ...);
+[[gnu::format(printf, 2, 3)]] int gb_explain_option(struct goblin_error *error, const char *format,
+                                                    ...);
 
 /* Prefixes the message with "context: ". An empty message becomes the context alone. */
-__attribute__((format(printf, 2, 3))) void gb_explain_wrap(struct goblin_error *error,
-                                                           const char *format, ...);
+[[gnu::format(printf, 2, 3)]] void gb_explain_wrap(struct goblin_error *error, const char *format,
+                                                   ...);
 
 /* Replaces the first occurrence of `old` in the message, if there is one. */
 void gb_explain_replace(struct goblin_error *error, const char *old, const char *replacement);

@@ -3,7 +3,6 @@
 
 #include <errno.h>
 #include <poll.h>
-#include <stdbool.h>
 #include <unistd.h>
 
 /* Returns whether to repeat a call that has failed with errno. After EAGAIN, it first waits for

@@ -19,7 +19,6 @@
 #ifndef GB_BASE_JSON_H
 #define GB_BASE_JSON_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdio.h>

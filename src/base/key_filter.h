@@ -11,8 +11,6 @@
 #ifndef GB_BASE_KEY_FILTER_H
 #define GB_BASE_KEY_FILTER_H
 
-#include <stdbool.h>
-
 #include "base/hash.h"
 
 #define GB_KEY_FILTER_WORDS 8u

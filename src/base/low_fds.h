@@ -14,7 +14,6 @@
 #ifndef GB_BASE_LOW_FDS_H
 #define GB_BASE_LOW_FDS_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 /* Occupy and free the closed standard descriptors. Pass the result of the first function to the

@@ -2,7 +2,6 @@
 #ifndef GB_BASE_MACROS_H
 #define GB_BASE_MACROS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <string.h>
 

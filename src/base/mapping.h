@@ -11,7 +11,6 @@
 #ifndef GB_BASE_MAPPING_H
 #define GB_BASE_MAPPING_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 /* Maps `bytes` of private zeros at a multiple of `alignment`, a power of two. `protection` and

@@ -9,7 +9,6 @@
 #ifndef GB_BASE_OPTIONS_H
 #define GB_BASE_OPTIONS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdio.h>

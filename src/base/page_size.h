@@ -7,7 +7,6 @@
 #ifndef GB_BASE_PAGE_SIZE_H
 #define GB_BASE_PAGE_SIZE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <unistd.h>
 

@@ -23,7 +23,7 @@
 #define NO_GROUP     GROUPS
 #define FORMS        (GROUPS + 1)
 
-_Static_assert(GROUPS + GB_PARTS_SLOTS * FORMS < 255, "255 stands for no prefix");
+static_assert(GROUPS + GB_PARTS_SLOTS * FORMS < 255, "255 stands for no prefix");
 
 static const unsigned char prefix[PREFIX_BYTES] = {0xff, 'r', 'd'};
 

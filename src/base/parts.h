@@ -23,7 +23,6 @@
 #ifndef GB_BASE_PARTS_H
 #define GB_BASE_PARTS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include <goblin/slice.h>

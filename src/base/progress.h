@@ -10,7 +10,6 @@
 #define GB_BASE_PROGRESS_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

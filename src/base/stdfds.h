@@ -5,6 +5,6 @@
 /* Fills each closed standard descriptor with a placeholder on which reads and writes still fail
  * with EBADF. Child processes inherit the placeholders. Call it first in main().
  * Returns 0 or a negative errno. */
-__attribute__((warn_unused_result)) int gb_stdfds_reserve(void);
+[[nodiscard]] int gb_stdfds_reserve(void);
 
 #endif

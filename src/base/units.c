@@ -7,7 +7,7 @@
 #include <ctype.h>
 #include <errno.h>
 #include <math.h>
-#include <stdbool.h>
+#include <stdckdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -78,8 +78,7 @@ static const char *parse_decimal(const char *text, struct decimal *out, int *err
     }
     for (; isdigit((unsigned char)*text); text++) {
         uint64_t digit = (uint64_t)(*text - '0');
-        if (__builtin_mul_overflow(out->whole, 10, &out->whole) ||
-            __builtin_add_overflow(out->whole, digit, &out->whole)) {
+        if (ckd_mul(&out->whole, out->whole, 10) || ckd_add(&out->whole, out->whole, digit)) {
             *error = -ERANGE;
             return NULL;
         }
@@ -158,7 +157,7 @@ static int parse_term(const char **text, const struct unit *units, struct term *
 /* Parses a text that consists of exactly one term. */
 static int parse_single_term(const char *text, const struct unit *units, uint64_t *out)
 {
-    struct term term = {0};
+    struct term term = {};
     int result = parse_term(&text, units, &term);
     if (result != 0) {
         return result;
@@ -187,7 +186,7 @@ int gb_units_parse_duration(const char *text, uint64_t *out_ns)
 {
     uint64_t total_ns = 0;
     for (uint64_t last_factor = UINT64_MAX;; text += gb_words_blanks_len(text)) {
-        struct term term = {0};
+        struct term term = {};
         int result = parse_term(&text, duration_units, &term);
         if (result != 0) {
             return result;
@@ -198,7 +197,7 @@ int gb_units_parse_duration(const char *text, uint64_t *out_ns)
         if (!term.is_exact || term.factor >= last_factor || !(term.has_unit || is_alone)) {
             return -EINVAL;
         }
-        if (__builtin_add_overflow(total_ns, term.value, &total_ns)) {
+        if (ckd_add(&total_ns, total_ns, term.value)) {
             return -ERANGE;
         }
         if (*text == '\0') {

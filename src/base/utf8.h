@@ -2,7 +2,6 @@
 #ifndef GB_BASE_UTF8_H
 #define GB_BASE_UTF8_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 /* Returns the length of the character at `bytes`, or 0 if it is malformed. `len` must be at least

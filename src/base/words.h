@@ -8,7 +8,6 @@
 #ifndef GB_BASE_WORDS_H
 #define GB_BASE_WORDS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include <goblin/error.h>

@@ -25,7 +25,7 @@ static const struct gb_verb *const verbs[] = {
 };
 enum { VERB_COUNT = GB_ARRAY_LEN(verbs) };
 
-const struct gb_option gb_verbs_no_options[] = {{0}};
+const struct gb_option gb_verbs_no_options[] = {{}};
 
 /* The options that are accepted both before the verb and by every verb. */
 struct common_settings {
@@ -43,7 +43,7 @@ static const struct gb_option common_options[] = {
      .kind = GB_OPTION_FLAG,
      .offset = offsetof(struct common_settings, version),
      .help = "print the version"},
-    {0},
+    {},
 };
 
 static const struct gb_verb *find_verb(const char *name)
@@ -251,7 +251,7 @@ static int apply_config(struct gb_config *config, const struct gb_option_group *
 static enum gb_exit run_verb(const struct gb_verb *verb, struct gb_session_settings *store,
                              int argc, char **argv, void *context)
 {
-    struct common_settings common = {0};
+    struct common_settings common = {};
     void *settings = calloc(1, verb->settings_bytes + 1); /* + 1: never allocate zero bytes */
     if (settings == NULL) {
         return gb_print_error(GB_EXIT_ERROR, "%s: %s", verb->name, strerror(ENOMEM));
@@ -261,7 +261,7 @@ static enum gb_exit run_verb(const struct gb_verb *verb, struct gb_session_setti
     }
     store->busy_advice = verb->supports_remote ? ", or use --server if it is a server" : NULL;
     struct gb_config config = {.warn = print_warning};
-    struct gb_client_server remote = {0};
+    struct gb_client_server remote = {};
     const struct gb_option_group groups[] = {
         {"", common_options, &common},
         {"", verb->options, settings},
@@ -338,7 +338,7 @@ static enum gb_exit run_group(const struct gb_verb *group, struct gb_session_set
  * memcached are not in the table of verbs and are handled here. */
 static enum gb_exit dispatch(int argc, char **argv)
 {
-    struct common_settings common = {0};
+    struct common_settings common = {};
     struct gb_session_settings store = gb_session_defaults;
     const struct gb_option_group groups[] = {
         {"", common_options, &common},

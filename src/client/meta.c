@@ -46,7 +46,7 @@ int gb_meta_encode(Goblin__Proto__UserDefinedMeta **out, const struct goblin_cli
 int gb_meta_decode(struct goblin_client_meta *out, const Goblin__Proto__UserDefinedMeta *message,
                    struct gb_rpc_arena *arena)
 {
-    *out = (struct goblin_client_meta){0};
+    *out = (struct goblin_client_meta){};
     if (message == NULL) {
         return GOBLIN_OK;
     }

@@ -92,7 +92,7 @@ static size_t find_or_add_node(struct goblin_client *client, const char *address
     }
     if (free_index < GB_CLIENT_NODES_MAX) {
         init_channel(client, free_index, address);
-        client->nodes[free_index] = (struct gb_client_node){0};
+        client->nodes[free_index] = (struct gb_client_node){};
         if (free_index == client->node_count) {
             client->node_count++;
         }

@@ -250,7 +250,7 @@ static bool from_result(struct goblin_client_result *out, const Goblin__Proto__R
                         const Goblin__Proto__Remove__Result *delete, struct gb_rpc_arena *arena)
 {
     Goblin__Proto__ResponseCode code = GOBLIN__PROTO__RESPONSE_CODE__UNKNOWN;
-    *out = (struct goblin_client_result){0};
+    *out = (struct goblin_client_result){};
     if (get != NULL) {
         code = get->code;
         out->version = get->version;
@@ -432,7 +432,7 @@ int goblin_client_execute_sized(struct goblin_client *client,
                                 struct goblin_client_answer **answer,
                                 struct goblin_client_sizes sizes)
 {
-    struct waiter waiter = {0};
+    struct waiter waiter = {};
     int rc;
     if (client->polling) {
         rc = gb_client_fail(client, -EDEADLK);

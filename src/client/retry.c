@@ -164,7 +164,7 @@ static void finish_unsupported(struct gb_client_call *call)
 static void handle_unsupported_method(struct gb_client_call *call)
 {
     struct goblin_client *client = call->client;
-    _Static_assert(GB_CLIENT_NODES_MAX <= 32, "lacking_nodes has a bit for each");
+    static_assert(GB_CLIENT_NODES_MAX <= 32, "lacking_nodes has a bit for each");
     call->unsupported_nodes |= UINT32_C(1) << call->node;
     if (call->unsupported_nodes == (UINT64_C(1) << client->node_count) - 1 &&
         !client->route_pending && !gb_client_is_balanced(client)) {

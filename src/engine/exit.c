@@ -120,7 +120,7 @@ static void save_store(struct goblin *store)
 }
 
 /* A destructor runs after the program's atexit handlers, which may still store something. */
-__attribute__((destructor)) static void save_stores(void)
+[[gnu::destructor]] static void save_stores(void)
 {
     if (!lock_with_timeout(&lock)) {
         return;

@@ -101,7 +101,7 @@ static bool may_wait_for_lanes(struct goblin *store)
         }
     }
     if (!has_failed) {
-        *backoff = (struct gb_backoff){0};
+        *backoff = (struct gb_backoff){};
         return true;
     }
     bool retries = store->options.mode == GOBLIN_MODE_CACHE &&
@@ -299,7 +299,7 @@ static void prepare_segments(struct goblin *store)
                      goblin_strerror(prepared));
     }
     if (prepared == 0) {
-        *backoff = (struct gb_backoff){0};
+        *backoff = (struct gb_backoff){};
     } else {
         gb_backoff_extend(backoff, gb_device_now_ms(store));
     }
@@ -322,7 +322,7 @@ static void write_housekeeping(struct goblin *store)
     if (cleared < 0 || saved < 0 || expired < 0 || settled < 0 || listed < 0) {
         gb_backoff_extend(backoff, gb_device_now_ms(store));
     } else {
-        *backoff = (struct gb_backoff){0};
+        *backoff = (struct gb_backoff){};
     }
 }
 

@@ -234,7 +234,7 @@ static void count_lasting(struct goblin *store, struct gb_part_sums evictable_pa
 
 void gb_native_stats(struct goblin *store, struct goblin_stats *stats)
 {
-    *stats = (struct goblin_stats){0};
+    *stats = (struct goblin_stats){};
     if (gb_store_is_inherited(store)) {
         return;
     }

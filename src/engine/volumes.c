@@ -91,7 +91,7 @@ static uint64_t count_fitting(const struct goblin_options *options, const struct
 {
     uint64_t slots =
         gb_config_slots(options->size_bytes, options->segment_bytes, (unsigned)options->dir_count);
-    uint64_t taken[GB_DRIVES_MAX] = {0};
+    uint64_t taken[GB_DRIVES_MAX] = {};
     uint64_t total = 0;
     for (size_t i = 0; i < options->dir_count; i++) {
         size_t first = first_same(volumes, i);
@@ -126,7 +126,7 @@ static void shrink_segments(struct goblin_options *options, const struct volume 
 int gb_volumes_fit_options(struct goblin_options *options, struct gb_io *io,
                            struct goblin_error *error)
 {
-    struct volume volumes[GB_DRIVES_MAX] = {{0}};
+    struct volume volumes[GB_DRIVES_MAX] = {};
     uint64_t free_bytes = 0;
     if (!options->create || options->read_only || options->size_bytes == 0) {
         return 0;
@@ -229,8 +229,8 @@ static uint64_t missing_bytes(const struct goblin *store, const struct gb_drive 
 
 static void warn_of_small_volumes(const struct goblin *store)
 {
-    struct volume volumes[GB_DRIVES_MAX] = {{0}};
-    uint64_t needed[GB_DRIVES_MAX] = {0};
+    struct volume volumes[GB_DRIVES_MAX] = {};
+    uint64_t needed[GB_DRIVES_MAX] = {};
     for (unsigned i = 0; i < store->drive_count; i++) {
         const struct gb_drive *drive = &store->drives[i];
         if (!drive->missing && measure(store->io, drive->dir, &volumes[i])) {

@@ -2,7 +2,6 @@
 #include "proto/base64.h"
 
 #include <errno.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 static const char alphabet[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";

@@ -1,6 +1,7 @@
 /* gRPC framing, and the arena for protobuf decoding: see message.h. */
 #include "rpc/message.h"
 
+#include <stdckdint.h>
 #include <stdlib.h>
 
 #include "base/bits.h"
@@ -49,7 +50,7 @@ static unsigned char *add_block(struct gb_rpc_arena *arena, size_t bytes)
 void *gb_rpc_alloc(struct gb_rpc_arena *arena, size_t count, size_t item_bytes)
 {
     size_t bytes = 0;
-    if (__builtin_mul_overflow(count, item_bytes, &bytes) || bytes > SIZE_MAX / 2) {
+    if (ckd_mul(&bytes, count, item_bytes) || bytes > SIZE_MAX / 2) {
         arena->exhausted = true;
         return NULL;
     }

@@ -16,8 +16,6 @@
 #ifndef GB_RPC_MESSAGE_H
 #define GB_RPC_MESSAGE_H
 
-#include <stdalign.h>
-#include <stdbool.h>
 #include <string.h>
 
 #include <protobuf-c/protobuf-c.h>

@@ -39,7 +39,7 @@ struct address_check {
 static long find_process(const char *pid, const char *target)
 {
     char text[PATH_MAX];
-    glob_t links = {0};
+    glob_t links = {};
     long found = 0;
     (void)snprintf(text, sizeof(text), "/proc/%s/fd/*", pid);
     (void)glob(text, GLOB_NOSORT, NULL, &links);

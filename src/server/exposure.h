@@ -15,7 +15,6 @@
 #ifndef GB_SERVER_EXPOSURE_H
 #define GB_SERVER_EXPOSURE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 struct gb_server_listen;

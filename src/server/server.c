@@ -637,7 +637,7 @@ void gb_server_reload(struct gb_server *server)
     memcpy(listen, options->listen, sizeof(listen));
     if (options->find_access != NULL) {
         (void)options->find_access(options->find_access_arg, listen, options->listen_count,
-                                   &(struct goblin_error){{0}});
+                                   &(struct goblin_error){});
         find_exposed(server, listen);
     }
     gb_log_event(server->log, GOBLIN_LOG_INFO, "reloaded", NULL, 0);

@@ -12,7 +12,6 @@
 #ifndef GB_SERVER_SERVER_H
 #define GB_SERVER_SERVER_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdio.h>

@@ -191,7 +191,7 @@ static bool is_stop_signal(int signal)
 static struct timespec change_time(const char *path)
 {
     struct stat status;
-    return path != NULL && stat(path, &status) == 0 ? status.st_ctim : (struct timespec){0};
+    return path != NULL && stat(path, &status) == 0 ? status.st_ctim : (struct timespec){};
 }
 
 /* Warns if the configuration file has changed, because a reload does not apply new options. */

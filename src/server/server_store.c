@@ -157,7 +157,7 @@ static int adapt_store(struct gb_server *server, const struct goblin_options *op
     resize.check_only = false;
     rc = goblin_resize(&resize, error);
     if (rc == GOBLIN_ENOTSTORE && options->create &&
-        adopt_new_drives(options, &(struct goblin_error){{0}}) >= 0) {
+        adopt_new_drives(options, &(struct goblin_error){}) >= 0) {
         rc = goblin_resize(&resize, error);
     }
     if (rc == GOBLIN_OK || result.dropped > 0) {

@@ -342,7 +342,7 @@ static void plan_connections(struct gb_sizing *sizing, const struct gb_server_op
 void gb_sizing_plan(struct gb_sizing *sizing, const struct gb_server_options *options,
                     const struct gb_host *host)
 {
-    *sizing = (struct gb_sizing){0};
+    *sizing = (struct gb_sizing){};
     uint64_t memory_bytes = plan_memory(sizing, options, host);
     plan_loops(sizing, options, host, memory_bytes);
     plan_reader(sizing, options, memory_bytes);

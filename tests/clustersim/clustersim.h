@@ -12,7 +12,6 @@
 #ifndef GB_CLUSTERSIM_CLUSTERSIM_H
 #define GB_CLUSTERSIM_CLUSTERSIM_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Errors made on purpose, which the checks must find. */

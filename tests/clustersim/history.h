@@ -5,7 +5,6 @@
 #ifndef GB_CLUSTERSIM_HISTORY_H
 #define GB_CLUSTERSIM_HISTORY_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define HISTORY_OPS_MAX 62u

@@ -13,7 +13,7 @@
 #define SILENT_MS (INT64_C(8) * WORLD_ELECTION_MS)
 #define AHEAD_MS  60000 /* that cluster time may be: the honest clocks are less wrong */
 
-static _Thread_local uint64_t entropy;
+static thread_local uint64_t entropy;
 
 /* Replaces the C library's, so that the stores' ids and salts follow from the seed too. */
 /* NOLINTNEXTLINE(readability-inconsistent-declaration-parameter-name): libc's are reserved */

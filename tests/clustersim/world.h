@@ -195,9 +195,8 @@ void world_destroy(struct world *world);
 /* Delivers what is due and gives every machine its turns, for one millisecond. */
 void world_step(struct world *world);
 struct machine *world_machine(struct world *world, uint64_t id);
-__attribute__((format(printf, 2, 3))) void world_fail(struct world *world, const char *format, ...);
-__attribute__((format(printf, 2, 3))) void world_trace(const struct world *world,
-                                                       const char *format, ...);
+[[gnu::format(printf, 2, 3)]] void world_fail(struct world *world, const char *format, ...);
+[[gnu::format(printf, 2, 3)]] void world_trace(const struct world *world, const char *format, ...);
 /* The one of the latest term; NULL: none. */
 struct machine *world_leader(struct world *world);
 /* What follows is the log of another cluster. */

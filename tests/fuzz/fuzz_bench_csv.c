@@ -14,7 +14,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     FILE *file = fmemopen((void *)(uintptr_t)(data + 1), size - 1, "r");
     GB_ASSERT(file != NULL);
     struct gb_csv csv;
-    struct goblin_error error = {{0}};
+    struct goblin_error error = {};
     size_t bytes = 0;
     int result;
     gb_csv_init(&csv, file, "input");

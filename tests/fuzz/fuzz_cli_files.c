@@ -29,7 +29,7 @@ static void check_warning(const char *text)
 
 static void read_config(const char *path)
 {
-    struct goblin_error error = {{0}};
+    struct goblin_error error = {};
     struct gb_session_settings store = gb_session_defaults;
     struct gb_config config = {.file = path, .warn = check_warning};
     void *settings = calloc(1, gb_verbs_serve.settings_bytes);
@@ -43,7 +43,7 @@ static void read_config(const char *path)
 
 static void read_credentials(const char *path)
 {
-    struct goblin_error error = {{0}};
+    struct goblin_error error = {};
     struct gb_tokens *tokens = NULL;
     check(gb_tokens_load(&tokens, path, &error), &error, path);
     gb_tokens_free(tokens);

@@ -46,7 +46,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         words[count++] = strsep(&rest, "\n");
     }
     struct gb_memcached_settings settings;
-    struct goblin_error error = {{0}};
+    struct goblin_error error = {};
     if (gb_memcached_parse(&settings, count, words, check_warning, &error) < 0) {
         GB_ASSERT(error.text[0] != '\0' && settings.exit_code > 0);
     } else if (!settings.help && !settings.version && !settings.license) {

@@ -22,7 +22,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     if (size > 0) {
         memcpy(text, data, size);
     }
-    struct goblin_stats stats = {0};
+    struct goblin_stats stats = {};
     GB_ASSERT(gb_remote_parse_metrics(text, &stats) || stats.objects == 0);
 
     size_t key_bytes = 0;

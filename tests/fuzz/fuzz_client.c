@@ -90,7 +90,7 @@ static void start_call(struct goblin_client *client, unsigned kind)
     }
     client->next_route_ms = INT64_MAX;
     if (kind == 6) {
-        const struct goblin_client_prefix all = {0};
+        const struct goblin_client_prefix all = {};
         GB_ASSERT(goblin_client_watch_prefix(&watch, client, &all, on_event, NULL) == GOBLIN_OK);
         return;
     }

@@ -64,7 +64,7 @@ static bool receive(int fd, struct statuses *seen, int flags)
 /* With `rng`, sends each piece only once the server has read the one before. */
 static uint64_t play(const uint8_t *data, size_t size, struct gb_rng *rng)
 {
-    struct statuses seen = {0};
+    struct statuses seen = {};
     int fd = open_connection();
     for (size_t at = 0, len = size; at < size; at += len) {
         if (rng != NULL) {

@@ -31,9 +31,9 @@ static void check_match(const struct gb_origin_head *first, const struct gb_orig
 static void check_grant(const struct gb_origin_head *head, struct goblin_slice meta)
 {
     const struct gb_origin_representation object = gb_origin_match_head(head, GB_HTTP_TEXT(""));
-    const char reader[32] = {0};
+    const char reader[32] = {};
     struct gb_origin_variant version;
-    struct gb_origin_grant grant = {0};
+    struct gb_origin_grant grant = {};
     struct gb_origin_marker marker;
     if (gb_origin_grant_copy_id(&object, &version) &&
         gb_origin_grant_from_head(&grant, the_origin(), head,

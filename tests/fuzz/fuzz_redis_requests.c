@@ -28,7 +28,7 @@ static void check_numbers(struct goblin_slice word)
 /* Scans input that arrives `step` bytes at a time. Returns a checksum of its commands. */
 static uint64_t scan_all(const uint8_t *data, size_t size, size_t step)
 {
-    struct gb_resp_scanner scanner = {0};
+    struct gb_resp_scanner scanner = {};
     struct gb_resp_scan scan = {.bulk_max = 1000};
     uint64_t sum = 0;
     for (size_t at = 0, arrived = 0;;) {
@@ -48,7 +48,7 @@ static uint64_t scan_all(const uint8_t *data, size_t size, size_t step)
             check_numbers(scan.words[i]);
         }
         sum = (sum * 31 + at) * 31 + scanner.count;
-        scanner = (struct gb_resp_scanner){0};
+        scanner = (struct gb_resp_scanner){};
     }
 }
 

@@ -51,7 +51,7 @@ static void edit_stored(struct gb_change *change)
 /* Only an edit that creates its object is held. */
 static int on_edit(struct gb_backend *backend, struct gb_loop *loop, struct gb_edit *edit)
 {
-    const struct goblin_slice none = {0};
+    const struct goblin_slice none = {};
     struct goblin_info info;
     if (atomic_load(&held.wanted) != GB_HELD_EDIT ||
         held.local->stat(backend, loop, edit->key, &info) == GOBLIN_OK ||

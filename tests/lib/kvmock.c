@@ -52,7 +52,7 @@ uint64_t gb_kvmock_lent_bytes(void)
 static bool lend(struct gb_backend *backend, uint64_t bytes)
 {
     (void)backend;
-    return atomic_compare_exchange_strong(&lent_bytes, &(uint64_t){0}, bytes);
+    return atomic_compare_exchange_strong(&lent_bytes, &(uint64_t){}, bytes);
 }
 
 static void take_back(struct gb_backend *backend, uint64_t bytes)
@@ -183,7 +183,7 @@ static int create(struct gb_backend **out, void *arg, struct goblin *store, stru
 
 void gb_kvmock_use(struct gb_serve *serve)
 {
-    static const struct gb_grpc_options options = {0};
+    static const struct gb_grpc_options options = {};
     space_bytes = UINT64_MAX;
     watch_count = 0;
     serve->options.threads = 1;

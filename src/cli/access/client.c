@@ -179,7 +179,7 @@ static int set_address(struct gb_client *client, struct goblin_error *error)
     if (path != NULL) {
         client->socket_path = path;
         (void)snprintf(client->host, sizeof(client->host), "localhost");
-        if (strlen(path) >= sizeof(((struct sockaddr_un){0}).sun_path)) {
+        if (strlen(path) >= sizeof(((struct sockaddr_un){}).sun_path)) {
             return explain_error(error, -ENAMETOOLONG, path);
         }
         CURLcode code = curl_easy_setopt(client->curl, CURLOPT_UNIX_SOCKET_PATH, path);

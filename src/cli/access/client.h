@@ -14,7 +14,6 @@
 #ifndef GB_CLI_CLIENT_H
 #define GB_CLI_CLIENT_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -24,7 +24,7 @@ const struct gb_option gb_remote_options[] = {
      .value = "ADDRESS",
      .help = "use the server at HOST:PORT (HTTP), https://HOST:PORT or /SOCKET"},
     GB_CLIENT_OPTIONS(0),
-    {0},
+    {},
 };
 
 enum gb_exit gb_remote_reject_option(const char *verb, const char *option)
@@ -254,7 +254,7 @@ enum gb_exit gb_remote_get(const struct gb_client_server *remote, struct goblin_
         return code;
     }
     format_range_header(headers, range);
-    struct download download = {0};
+    struct download download = {};
     gb_sink_init(&download.sink, output);
     const struct gb_client_request request = {
         .method = "GET",

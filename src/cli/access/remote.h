@@ -9,7 +9,6 @@
 #ifndef GB_CLI_REMOTE_H
 #define GB_CLI_REMOTE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include <goblin/goblin.h>

@@ -36,7 +36,7 @@ static int send_request(const struct gb_client_server *server,
                         const struct gb_client_request *request)
 {
     struct backup_transfer *transfer = request->arg;
-    struct goblin_error error = {{0}};
+    struct goblin_error error = {};
     struct gb_client client;
     int result = gb_client_init(&client, server, &error);
     if (result >= 0) {

@@ -77,7 +77,7 @@ const struct gb_option gb_session_options[] = {
      .offset = offsetof(struct gb_session_settings, log),
      .value = "error|warn|info",
      .help = "log level (default: warn)"},
-    {0},
+    {},
 };
 
 const struct gb_session_settings gb_session_defaults = {
@@ -286,7 +286,7 @@ enum gb_exit gb_session_open(struct gb_session *session, const char *name,
                              const struct gb_session_settings *settings,
                              const struct goblin_options *options)
 {
-    struct goblin_error error = {{0}};
+    struct goblin_error error = {};
     int result = gb_session_try_open(session, name, settings, options, &error);
     if (result == GOBLIN_OK) {
         return GB_EXIT_OK;

@@ -8,7 +8,6 @@
 #ifndef GB_CLI_VERBS_H
 #define GB_CLI_VERBS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "base/options.h"

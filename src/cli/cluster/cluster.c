@@ -117,7 +117,7 @@ static const struct gb_option init_options[] = {
     GB_OPTION_ROW(FLAG, "if-absent", cluster_init_settings, if_absent, NULL,
                   "succeed, and change nothing, if DIR holds this node"),
     GB_CLUSTER_SIZE_OPTIONS(cluster_init_settings),
-    {0},
+    {},
 };
 
 /* Parses the cluster id of --join, and rejects the options that are only for a new cluster. */
@@ -157,7 +157,7 @@ static int parse_members(struct gb_kv_members *out, const struct cluster_init_se
 static enum gb_exit run_init(const struct gb_verb_call *call)
 {
     const struct cluster_init_settings *settings = call->settings;
-    struct goblin_error error = {{0}};
+    struct goblin_error error = {};
     struct gb_cluster_init_options options = {
         .dir = call->operands[0],
         .id = settings->id,
@@ -213,7 +213,7 @@ static const struct gb_option resize_options[] = {
                       "disk for the journal and the data"),
     GB_OPTION_LIMITED(SIZE, "memory", cluster_resize_settings, memory_bytes, 64 * GB_MIB, 0, "SIZE",
                       "RAM that the node will be run with (default: unchanged)"),
-    {0},
+    {},
 };
 
 void gb_cluster_warn_of_resize(const struct gb_cluster_resizing *resizing)
@@ -235,7 +235,7 @@ void gb_cluster_warn_of_resize(const struct gb_cluster_resizing *resizing)
 static enum gb_exit run_resize(const struct gb_verb_call *call)
 {
     const struct cluster_resize_settings *settings = call->settings;
-    struct goblin_error error = {{0}};
+    struct goblin_error error = {};
     struct gb_cluster_resizing resizing = {.dir = call->operands[0],
                                            .size_bytes = settings->size_bytes,
                                            .memory_bytes = settings->memory_bytes};
@@ -283,14 +283,14 @@ static const struct gb_option recover_options[] = {
     GB_OPTION_ROW(FLAG, "yes", recover_settings, yes, NULL, "accept that writes may be lost"),
     GB_OPTION_ROW(FLAG, "force", recover_settings, force, NULL,
                   "accept a node whose data is incomplete"),
-    {0},
+    {},
 };
 
 static enum gb_exit run_recover(const struct gb_verb_call *call)
 {
     const struct recover_settings *settings = call->settings;
     const char *dir = call->operands[0];
-    struct goblin_error error = {{0}};
+    struct goblin_error error = {};
     struct gb_cluster_recovery recovery = {.dir = dir, .force = settings->force};
     int result = gb_cluster_parse_member(&recovery.member, call->operands[1], &error);
     if (result < 0) {

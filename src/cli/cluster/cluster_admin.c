@@ -26,11 +26,11 @@ struct admin_settings {
                   GB_CLUSTER_SERVER_HELP),                                                         \
         GB_CLIENT_OPTIONS(offsetof(struct admin_settings, server))
 
-static const struct gb_option change_options[] = {SERVER_OPTIONS, {0}};
+static const struct gb_option change_options[] = {SERVER_OPTIONS, {}};
 static const struct gb_option status_options[] = {
     SERVER_OPTIONS,
     GB_OPTION_ROW(FLAG, "json", admin_settings, json, NULL, "print it as JSON"),
-    {0},
+    {},
 };
 
 /* ---- status -------------------------------------------------------------------------------- */
@@ -170,8 +170,8 @@ static void print_status(const json_t *status)
 static enum gb_exit run_status(const struct gb_verb_call *call)
 {
     const struct admin_settings *settings = call->settings;
-    struct goblin_error error = {{0}};
-    struct gb_cluster_reply body = {0};
+    struct goblin_error error = {};
+    struct gb_cluster_reply body = {};
     int result = gb_remote_cluster_request(&settings->server, "GET", "/_cluster", &body, &error);
     json_t *status = NULL;
     if (result >= 0) {
@@ -212,8 +212,8 @@ static enum gb_exit send_change(const struct gb_verb_call *call, const char *act
                                 const char *query)
 {
     const struct admin_settings *settings = call->settings;
-    struct goblin_error error = {{0}};
-    struct gb_cluster_reply body = {0};
+    struct goblin_error error = {};
+    struct gb_cluster_reply body = {};
     char target[3 * MEMBER_TEXT_MAX + 64];
     (void)snprintf(target, sizeof(target), "/_cluster/%s%s", action, query);
     /* First check that the server is a cluster node. A standalone server would treat the PUT as a
@@ -232,7 +232,7 @@ static enum gb_exit send_change(const struct gb_verb_call *call, const char *act
 /* Runs a change whose operand is a member with its addresses. */
 static enum gb_exit change_addresses(const struct gb_verb_call *call, const char *action)
 {
-    struct goblin_error error = {{0}};
+    struct goblin_error error = {};
     struct gb_kv_member member;
     int result = gb_cluster_parse_member(&member, call->operands[0], &error);
     if (result < 0) {

@@ -16,14 +16,14 @@
 static const struct gb_option backup_options[] = {
     GB_OPTION_ROW(TEXT, "server", gb_client_server, address, "ADDRESS", GB_CLUSTER_SERVER_HELP),
     GB_CLIENT_OPTIONS(0),
-    {0},
+    {},
 };
 
 static enum gb_exit run_backup(const struct gb_verb_call *call)
 {
     const char *path = call->operands[0];
-    struct goblin_error error = {{0}};
-    struct goblin_backup_result saved = {0};
+    struct goblin_error error = {};
+    struct goblin_backup_result saved = {};
     struct gb_cluster_reply reply = {.text = NULL};
     bool piped = gb_sink_is_stdout(path);
     /* First check that the server is a cluster node. */
@@ -63,14 +63,14 @@ struct cluster_restore_settings {
 
 static const struct gb_option restore_options[] = {
     GB_CLUSTER_SIZE_OPTIONS(cluster_restore_settings),
-    {0},
+    {},
 };
 
 static enum gb_exit run_restore(const struct gb_verb_call *call)
 {
     const struct cluster_restore_settings *settings = call->settings;
-    struct goblin_error error = {{0}};
-    struct goblin_backup_result restored = {0};
+    struct goblin_error error = {};
+    struct goblin_backup_result restored = {};
     struct gb_cluster_init_options options = {.dir = call->operands[1],
                                               .members.count = 1,
                                               .size_bytes = settings->size_bytes,

@@ -47,7 +47,7 @@ static const struct gb_option dev_options[] = {
     GB_OPTION_LIMITED(DURATION, "election-timeout", dev_settings, layout.election_ms, 100, 60000,
                       "TIME", "as for serve (default: 1s)"),
     GB_REDIS_CLUSTER_ROW(dev_settings, layout.redis_cluster),
-    {0},
+    {},
 };
 
 struct dev {
@@ -277,8 +277,8 @@ static void block_signals(struct dev *dev)
 static enum gb_exit run_dev(const struct gb_verb_call *call)
 {
     const struct dev_settings *settings = call->settings;
-    struct goblin_error error = {{0}};
-    struct dev dev = {0};
+    struct goblin_error error = {};
+    struct dev dev = {};
     if (settings->layout.dir == NULL) {
         return gb_print_error(GB_EXIT_USAGE, "cluster dev: --dir is required");
     }

@@ -67,7 +67,7 @@ static const struct gb_option start_options[] = {
     GB_OPTION_ROW(NAME, "redis-sentinel-tls", start_settings, sentinel_tls_port, ":PORT",
                   "the same over TLS"),
     GB_REDIS_DISCOVERY_ROWS(start_settings),
-    {0},
+    {},
 };
 
 static void set_defaults(void *arg)
@@ -248,7 +248,7 @@ static enum gb_exit prepare_and_serve(const struct gb_verb_call *call)
     const struct gb_serve_cluster_settings *serving = gb_serve_cluster_settings_of(call->settings);
     const struct gb_cluster_options node = gb_serve_cluster_node_options(serving);
     struct node_start *start = call->context;
-    struct goblin_error error = {{0}};
+    struct goblin_error error = {};
     int result = gb_serve_cluster_check(serving, &error);
     if (result >= 0 && strcmp(node.dir, start->init.dir) != 0) {
         result = gb_explain_option(&error, "--cluster %s: the directory is DIR", node.dir);
@@ -340,7 +340,7 @@ static void add_listeners(struct presets *presets, const struct start_settings *
 static enum gb_exit run_start(const struct gb_verb_call *call)
 {
     const struct start_settings *settings = call->settings;
-    struct goblin_error error = {{0}};
+    struct goblin_error error = {};
     struct node_start start = {.self = {.id = 0}};
     int result = describe_node(&start, call, &error);
     if (result >= 0) {

@@ -22,7 +22,7 @@ static const struct gb_option backup_options[] = {
      .offset = offsetof(struct backup_settings, rate_bytes_s),
      .value = "SIZE",
      .help = GB_BACKUP_RATE_HELP},
-    {0},
+    {},
 };
 
 struct backup_output {
@@ -120,8 +120,8 @@ static enum gb_exit run_backup(const struct gb_verb_call *call)
     if (code != GB_EXIT_OK) {
         return code;
     }
-    struct goblin_backup_result result = {0};
-    struct goblin_error error = {{0}};
+    struct goblin_backup_result result = {};
+    struct goblin_error error = {};
     int rc =
         gb_backup_save(session.store, call->remote, path, settings->rate_bytes_s, &result, &error);
     if (rc < 0) {

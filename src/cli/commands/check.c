@@ -41,7 +41,7 @@ static const struct gb_option check_options[] = {
      .kind = GB_OPTION_FLAG,
      .offset = offsetof(struct check_settings, json),
      .help = "print the findings as a JSON object"},
-    {0},
+    {},
 };
 
 struct check_command {
@@ -215,7 +215,7 @@ static void finish_text(const struct check_command *check, const struct goblin_c
 static enum gb_exit check_store(struct check_command *check, const struct gb_verb_call *call)
 {
     struct gb_session session;
-    struct goblin_error error = {{0}};
+    struct goblin_error error = {};
     struct goblin_options options = {.readd_drives = check->settings->yes};
     int result = gb_session_prepare(&session, call->operands[0], call->store, &options, &error);
     struct goblin_check_result summary;

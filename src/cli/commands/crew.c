@@ -10,7 +10,7 @@
 int gb_crew_start(struct gb_crew *crew, unsigned workers, void *(*work)(void *), void *arg)
 {
     GB_ASSERT(workers >= 1 && workers <= GB_CREW_MAX);
-    *crew = (struct gb_crew){0};
+    *crew = (struct gb_crew){};
     (void)pthread_mutex_init(&crew->lock, NULL);
     (void)pthread_cond_init(&crew->job_added, NULL);
     (void)pthread_cond_init(&crew->job_removed, NULL);

@@ -8,7 +8,6 @@
 #define GB_CLI_CREW_H
 
 #include <pthread.h>
-#include <stdbool.h>
 #include <stddef.h>
 
 #define GB_CREW_MAX   64u

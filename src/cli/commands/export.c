@@ -31,7 +31,7 @@ static const struct gb_option export_options[] = {
      .offset = offsetof(struct export_settings, prefix),
      .value = "TEXT",
      .help = "only keys with this prefix, which is left out of the file names"},
-    {0},
+    {},
 };
 
 struct export_run {

@@ -37,7 +37,7 @@ static const struct gb_option get_options[] = {
      .kind = GB_OPTION_FLAG,
      .offset = offsetof(struct get_settings, hex),
      .help = "KEY is in hex"},
-    {0},
+    {},
 };
 
 struct get_transfer {
@@ -168,7 +168,7 @@ static enum gb_exit run_get(const struct gb_verb_call *call)
 {
     const struct get_settings *settings = call->settings;
     unsigned char storage[GOBLIN_KEY_MAX];
-    struct goblin_request request = {0};
+    struct goblin_request request = {};
     struct gb_text_range range = {.last = UINT64_MAX};
     struct goblin_error error;
     if (settings->meta && settings->range != NULL) {

@@ -63,7 +63,7 @@ static const struct gb_option load_options[] = {
      .kind = GB_OPTION_FLAG,
      .offset = offsetof(struct load_settings, json),
      .help = "print the summary as a JSON object"},
-    {0},
+    {},
 };
 
 struct load_command {
@@ -430,7 +430,7 @@ static enum gb_exit run_load(const struct gb_verb_call *call)
         code = load_into_server(&load);
     } else {
         code = gb_session_open(&load.session, call->operands[0], call->store,
-                               &(struct goblin_options){0});
+                               &(struct goblin_options){});
     }
     if (load.session.store != NULL) {
         code = gb_session_close(&load.session, load_all(&load));

@@ -69,7 +69,7 @@ static const struct gb_option ls_options[] = {
      .value = "N",
      .least = 1,
      .help = "stop after N objects"},
-    {0},
+    {},
 };
 
 struct ls_listing {
@@ -203,7 +203,7 @@ static enum gb_exit list_store(struct gb_session *session, struct ls_listing *li
 static enum gb_exit run_ls(const struct gb_verb_call *call)
 {
     struct ls_listing listing = {.settings = call->settings};
-    struct goblin_error error = {{0}};
+    struct goblin_error error = {};
     if (listing.settings->unsorted && listing.settings->reverse) {
         return gb_print_error(GB_EXIT_USAGE, "ls: --reverse cannot be used with --unsorted");
     }

@@ -97,7 +97,7 @@ static const struct gb_option rm_options[] = {
      .kind = GB_OPTION_FLAG,
      .offset = offsetof(struct rm_settings, hex),
      .help = "keys are in hex"},
-    {0},
+    {},
 };
 
 static int rm_key(struct gb_session *session, struct goblin_slice key, const void *settings)
@@ -164,7 +164,7 @@ static const struct gb_option touch_options[] = {
      .kind = GB_OPTION_FLAG,
      .offset = offsetof(struct touch_settings, hex),
      .help = "keys are in hex"},
-    {0},
+    {},
 };
 
 static int touch_key(struct gb_session *session, struct goblin_slice key, const void *settings)
@@ -211,7 +211,7 @@ static const struct gb_option stat_options[] = {
      .kind = GB_OPTION_FLAG,
      .offset = offsetof(struct stat_settings, hex),
      .help = "keys are in hex"},
-    {0},
+    {},
 };
 
 static int stat_key(struct gb_session *session, struct goblin_slice key, const void *settings)

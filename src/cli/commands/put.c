@@ -71,7 +71,7 @@ static const struct gb_option put_options[] = {
      .kind = GB_OPTION_FLAG,
      .offset = offsetof(struct put_settings, json),
      .help = "print the result, version and size as a JSON object"},
-    {0},
+    {},
 };
 
 static enum gb_exit check_settings(const struct put_settings *settings)
@@ -205,7 +205,7 @@ static enum gb_exit put_source(const struct gb_verb_call *call, struct goblin_sl
     }
     struct gb_session session;
     enum gb_exit code =
-        gb_session_open(&session, call->operands[0], call->store, &(struct goblin_options){0});
+        gb_session_open(&session, call->operands[0], call->store, &(struct goblin_options){});
     if (code != GB_EXIT_OK) {
         return code;
     }

@@ -36,7 +36,7 @@ static const struct gb_option resize_options[] = {
                       "independent append streams (default: as for a new store)"),
     GB_OPTION_ROW(CHOICE, "mode", store_resize_settings, mode, GB_MODES_CHOICES,
                   "when full, evict any object, none, or those with an expiry (default: as it is)"),
-    {0},
+    {},
 };
 
 static void set_defaults(void *arg)
@@ -121,7 +121,7 @@ static enum gb_exit run_resize(const struct gb_verb_call *call)
 {
     const struct store_resize_settings *settings = call->settings;
     const char *dirs[GB_SESSION_DIRS_MAX + GB_OPTION_LIST_MAX];
-    struct goblin_error error = {{0}};
+    struct goblin_error error = {};
     struct gb_session session;
     struct gb_progress progress;
     struct goblin_resize_result losses = {.dropped = 0};

@@ -65,7 +65,7 @@ static const struct gb_option restore_options[] = {
      .offset = offsetof(struct store_restore_settings, rate_bytes_s),
      .value = "SIZE",
      .help = GB_BACKUP_RATE_HELP},
-    {0},
+    {},
 };
 
 static void set_defaults(void *arg)
@@ -261,7 +261,7 @@ static enum gb_exit open_store(struct restoring *restoring, struct gb_session *s
     const struct store_restore_settings *settings = restoring->settings;
     const struct gb_totals *totals = &restoring->totals;
     struct gb_session_settings store = *restoring->call->store;
-    struct goblin_error error = {{0}};
+    struct goblin_error error = {};
     /* Keep expired objects, because a later page of a cluster's backup may extend their expiry. */
     struct goblin_options options = {.keep_expired = true, .size_bytes = settings->size_bytes};
     int rc = gb_session_try_open(session, name, &store, &options, &error);

@@ -59,8 +59,8 @@ static int list_servers(struct gb_slot_map *map, char **addresses, int count,
 static void carry_over(struct slot_plan *plan)
 {
     const unsigned count = plan->new.server_count;
-    unsigned new_numbers[GB_SLOTS_SERVERS_MAX + 1] = {0};
-    unsigned held[GB_SLOTS_SERVERS_MAX + 1] = {0};
+    unsigned new_numbers[GB_SLOTS_SERVERS_MAX + 1] = {};
+    unsigned held[GB_SLOTS_SERVERS_MAX + 1] = {};
     for (unsigned i = 0; i < plan->old.server_count; i++) {
         new_numbers[i + 1] = gb_slots_find_server(&plan->new, plan->old.servers[i]);
     }
@@ -174,7 +174,7 @@ static int update_file(struct slot_plan *plan, const struct gb_verb_call *call,
 
 static enum gb_exit run_slots(const struct gb_verb_call *call)
 {
-    struct goblin_error error = {{0}};
+    struct goblin_error error = {};
     struct slot_plan *plan = calloc(1, sizeof(*plan));
     if (plan == NULL) {
         return gb_print_error(GB_EXIT_ERROR, "slots: %s", strerror(ENOMEM));
@@ -193,7 +193,7 @@ static enum gb_exit run_slots(const struct gb_verb_call *call)
     return GB_EXIT_OK;
 }
 
-static const struct gb_option slots_options[] = {{0}};
+static const struct gb_option slots_options[] = {{}};
 
 const struct gb_verb gb_verbs_slots = {
     .name = "slots",

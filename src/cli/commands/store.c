@@ -47,7 +47,7 @@ static const struct gb_option init_options[] = {
      .offset = offsetof(struct store_init_settings, mode),
      .value = GB_MODES_CHOICES,
      .help = "when full, evict any object, none, or those with an expiry (default: cache)"},
-    {0},
+    {},
 };
 
 static enum gb_exit run_init(const struct gb_verb_call *call)
@@ -58,7 +58,7 @@ static enum gb_exit run_init(const struct gb_verb_call *call)
         return gb_print_error(GB_EXIT_USAGE, "init: --size is required, for example --size 100G");
     }
     struct gb_session session;
-    struct goblin_error error = {{0}};
+    struct goblin_error error = {};
     /* Try a read-only open first, because an open with `create` also accepts an existing store. */
     int result = gb_session_try_open(&session, name, call->store,
                                      &(struct goblin_options){.read_only = true}, &error);
@@ -110,7 +110,7 @@ static const struct gb_option stats_options[] = {
      .kind = GB_OPTION_FLAG,
      .offset = offsetof(struct stats_settings, json),
      .help = "print one JSON object"},
-    {0},
+    {},
 };
 
 static uint64_t stats_value(const struct goblin_stats *stats,
@@ -225,7 +225,7 @@ static const struct gb_option clear_options[] = {
      .kind = GB_OPTION_FLAG,
      .offset = offsetof(struct clear_settings, yes),
      .help = "confirm the removal (required)"},
-    {0},
+    {},
 };
 
 static enum gb_exit run_clear(const struct gb_verb_call *call)
@@ -237,7 +237,7 @@ static enum gb_exit run_clear(const struct gb_verb_call *call)
                               "clear: this removes every object in %s; add --yes to confirm", name);
     }
     struct gb_session session;
-    enum gb_exit code = gb_session_open(&session, name, call->store, &(struct goblin_options){0});
+    enum gb_exit code = gb_session_open(&session, name, call->store, &(struct goblin_options){});
     if (code != GB_EXIT_OK) {
         return code;
     }

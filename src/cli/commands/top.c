@@ -61,7 +61,7 @@ static const struct gb_option top_options[] = {
      .most = 3600000,
      .help = "time between updates (default: 2s)"},
     GB_CLIENT_OPTIONS(offsetof(struct top_settings, server)),
-    {0},
+    {},
 };
 
 struct screen {
@@ -128,7 +128,7 @@ static void close_screen(const struct screen *screen)
 /* Draws `text`, cropped to the current size of the terminal. */
 static void draw_text(const char *text)
 {
-    struct winsize size = {0};
+    struct winsize size = {};
     bool known = ioctl(STDOUT_FILENO, TIOCGWINSZ, &size) == 0 && size.ws_row > 0 && size.ws_col > 0;
     size_t rows = known ? size.ws_row : DEFAULT_ROWS;
     size_t columns = known ? size.ws_col : DEFAULT_COLUMNS;
@@ -213,7 +213,7 @@ static int show_samples(const struct screen *screen, const char *error_text)
  * the server is unreachable, polling continues and the last view stays on screen with the error. */
 static int refresh_until_quit(struct screen *screen, const struct top_settings *settings)
 {
-    struct goblin_error error = {{0}};
+    struct goblin_error error = {};
     int result = show_samples(screen, "");
     while (result == GOBLIN_OK && wait_for_key(settings->period_ms)) {
         error.text[0] = '\0';
@@ -228,7 +228,7 @@ static enum gb_exit run_top(const struct gb_verb_call *call)
     struct top_settings settings = *(const struct top_settings *)call->settings;
     struct screen screen = {.address = call->operands[0], .keys = settings.keys};
     settings.server.address = call->operands[0];
-    struct goblin_error error = {{0}};
+    struct goblin_error error = {};
     enum gb_exit code = GB_EXIT_OK;
     settings.period_ms = settings.period_ms == 0 ? DEFAULT_PERIOD_MS : settings.period_ms;
     int result = take_sample(&screen, &settings, &error);

@@ -5,7 +5,6 @@
 #include "cli/commands/topview.h"
 
 #include <math.h>
-#include <stdbool.h>
 #include <stdlib.h>
 #include <string.h>
 

@@ -29,7 +29,7 @@ const struct gb_option gb_config_options[] = {
      .kind = GB_OPTION_FLAG,
      .offset = offsetof(struct gb_config, check),
      .help = "validate the options and exit"},
-    {0},
+    {},
 };
 
 /* One loaded value, or one item of a list. */
@@ -108,7 +108,7 @@ static void format_variable(char out[NAME_BYTES], const char *name)
 static int set_from_variable(struct loader *loader, const struct gb_option *row, const char *text,
                              struct goblin_error *error)
 {
-    struct gb_config_items items = {0};
+    struct gb_config_items items = {};
     char *copy = strdup(text);
     int result = -ENOMEM;
     if (copy != NULL) {
@@ -250,5 +250,5 @@ void gb_config_free(struct gb_config *config)
         free(config->entries[i].text);
     }
     free(config->entries);
-    *config = (struct gb_config){0};
+    *config = (struct gb_config){};
 }

@@ -449,5 +449,5 @@ void gb_config_value_free(struct gb_config_items *items)
         free(items->texts[i]);
     }
     free(items->texts);
-    *items = (struct gb_config_items){0};
+    *items = (struct gb_config_items){};
 }

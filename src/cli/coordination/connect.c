@@ -63,7 +63,7 @@ static int list_members(char servers[SERVERS_BYTES], const json_t *status, const
 static int find_servers(struct cluster_status_listing *listing,
                         const struct gb_client_server *server, struct goblin_error *error)
 {
-    struct gb_cluster_reply reply = {0};
+    struct gb_cluster_reply reply = {};
     int result = gb_remote_cluster_request(server, "GET", "/_cluster", &reply, error);
     if (result >= 0) {
         json_t *status = json_loads(reply.text, 0, NULL);

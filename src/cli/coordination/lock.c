@@ -37,7 +37,7 @@ static const struct gb_option lock_options[] = {
     GB_OPTION_ROW(DURATION, "wait", lock_settings, wait_ms, "TIME",
                   "give up after TIME; 0 tries once (default: no limit)"),
     GB_CONNECT_OPTIONS,
-    {0},
+    {},
 };
 
 static void set_defaults(void *arg)

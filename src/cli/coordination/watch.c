@@ -28,7 +28,7 @@ static const struct gb_option watch_options[] = {
                   "follow all keys that begin with KEY, which may be empty"),
     GB_OPTION_ROW(FLAG, "json", watch_settings, json, NULL, "print each event as a JSON object"),
     GB_CONNECT_OPTIONS,
-    {0},
+    {},
 };
 
 enum watch_phase { WATCH_STARTING, WATCH_FOLLOWING, WATCH_ENDED };

@@ -11,7 +11,6 @@
 #ifndef GB_CLI_MEMCACHED_H
 #define GB_CLI_MEMCACHED_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 

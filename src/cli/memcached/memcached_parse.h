@@ -13,8 +13,8 @@
 #include "cli/memcached/memcached.h"
 
 /* Formats a warning and passes it to settings->warn. */
-__attribute__((format(printf, 2, 3))) void gb_memcached_warn(
-    const struct gb_memcached_settings *settings, const char *format, ...);
+[[gnu::format(printf, 2, 3)]] void gb_memcached_warn(const struct gb_memcached_settings *settings,
+                                                     const char *format, ...);
 
 /* Removes the white space at both ends, in place. Returns the new start. */
 char *gb_memcached_trim(char *text);

@@ -112,7 +112,7 @@ static void warn_of_store_mode(const struct program *program, struct gb_server *
 
 static void warn_of_passwords(const struct gb_memcached_settings *settings)
 {
-    struct goblin_error error = {{0}};
+    struct goblin_error error = {};
     if (settings->auth_file != NULL) {
         (void)gb_passwords_check_file(settings->auth_file, &error);
     }
@@ -341,7 +341,7 @@ static int run_server(struct program *program)
         .shutdown = settings->shutdown,
         .clock_offset_ms = settings->test_clock ? &program->clock_offset_ms : NULL,
     };
-    struct goblin_error error = {{0}};
+    struct goblin_error error = {};
     if (gb_memcache_create(&program->memcache, &memcache, &error) < 0) {
         return report_error(settings->tls ? EX_USAGE : EXIT_FAILURE, &error);
     }
@@ -374,7 +374,7 @@ static int run_server(struct program *program)
 int gb_memcached_run(int argc, char **argv)
 {
     struct program *program = calloc(1, sizeof(*program));
-    struct goblin_error error = {{0}};
+    struct goblin_error error = {};
     if (program == NULL) {
         return print_errno("start");
     }

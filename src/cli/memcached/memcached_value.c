@@ -14,7 +14,7 @@
 
 void gb_memcached_warn(const struct gb_memcached_settings *settings, const char *format, ...)
 {
-    struct goblin_error warning = {{0}};
+    struct goblin_error warning = {};
     va_list arguments;
     va_start(arguments, format);
     gb_explain_vset(&warning, format, arguments);

@@ -6,7 +6,6 @@
 #include <fcntl.h>
 #include <ftw.h>
 #include <signal.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -103,7 +102,7 @@ static int make_locked(char path[PATH_MAX], const char *parent)
 /* Runs in the child: waits for the parent to end, then removes the directory. The child starts its
  * own session, changes its name and blocks all signals, so that signals aimed at the parent miss
  * it. It keeps no descriptor that another process could be waiting on. */
-static _Noreturn void wait_and_remove(const char *path, int lock_fd, int alive_fd)
+[[noreturn]] static void wait_and_remove(const char *path, int lock_fd, int alive_fd)
 {
     sigset_t all;
     (void)sigfillset(&all);
@@ -122,7 +121,7 @@ static _Noreturn void wait_and_remove(const char *path, int lock_fd, int alive_f
 
 int gb_scratch_open(struct gb_scratch *scratch, const char *parent)
 {
-    struct gb_scratch made = {0};
+    struct gb_scratch made = {};
     made.lock_fd = make_locked(made.path, parent);
     if (made.lock_fd < 0) {
         return made.lock_fd;
@@ -155,6 +154,6 @@ int gb_scratch_close(struct gb_scratch *scratch)
     while (scratch->child > 0 && waitpid(scratch->child, NULL, 0) < 0 && errno == EINTR) {
     }
     (void)close(scratch->lock_fd);
-    *scratch = (struct gb_scratch){0};
+    *scratch = (struct gb_scratch){};
     return result;
 }

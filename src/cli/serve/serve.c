@@ -278,7 +278,7 @@ static enum gb_exit run_standalone(const struct gb_verb_call *call)
     const struct gb_serve_settings *settings = call->settings;
     struct gb_server_options options = {.config_file = call->config->path};
     struct gb_session session;
-    struct goblin_error error = {{0}};
+    struct goblin_error error = {};
     char dir[PATH_MAX] = "";
     int result = GOBLIN_OK;
     if (settings->store == NULL) {
@@ -293,7 +293,7 @@ static enum gb_exit run_standalone(const struct gb_verb_call *call)
     }
     gb_daemon_maximize_file_limit();
     gb_serve_store_fill(&options, &session, &settings->storage);
-    struct protocols protocols = {0};
+    struct protocols protocols = {};
     result = gb_serve_store_check_drives(&options.store, &error);
     if (result >= 0) {
         result = make_protocols(&protocols, &options, settings, &error);
@@ -394,8 +394,8 @@ static enum gb_exit run_node(const struct gb_verb_call *call)
                   .checkpoint_s = (uint32_t)(settings->storage.checkpoint_ms / 1000)},
         .config_file = call->config->path,
     };
-    struct goblin_error error = {{0}};
-    struct protocols protocols = {0};
+    struct goblin_error error = {};
+    struct protocols protocols = {};
     struct gb_cluster *cluster = NULL;
     gb_daemon_maximize_file_limit();
     int result = reject_standalone_options(settings, call->store, &error);
@@ -430,7 +430,7 @@ static enum gb_exit run_node(const struct gb_verb_call *call)
 static enum gb_exit run_serve(const struct gb_verb_call *call)
 {
     const struct gb_serve_settings *settings = call->settings;
-    struct goblin_error error = {{0}};
+    struct goblin_error error = {};
     const char *port = settings->port_file;
     /* A file name that consists of digits was probably meant as a port number. */
     if (port != NULL && port[0] != '\0' && port[strspn(port, "0123456789")] == '\0') {

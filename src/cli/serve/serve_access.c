@@ -148,7 +148,7 @@ static void check_tokens(const char *option, const char *path, bool has_listener
         (void)gb_print_error(GB_EXIT_OK, "warning: --%s protects no listener of this server",
                              option);
     }
-    if (gb_tokens_load(&tokens, path, &(struct goblin_error){{0}}) >= 0 && tokens != NULL &&
+    if (gb_tokens_load(&tokens, path, &(struct goblin_error){}) >= 0 && tokens != NULL &&
         gb_tokens_are_empty(tokens)) {
         (void)gb_print_error(GB_EXIT_OK,
                              "warning: --%s %s has no token, so every client is refused; it must "

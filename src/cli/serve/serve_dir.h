@@ -3,7 +3,6 @@
 #define GB_CLI_SERVE_DIR_H
 
 #include <limits.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include <goblin/error.h>

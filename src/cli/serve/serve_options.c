@@ -346,5 +346,5 @@ const struct gb_option gb_serve_options[] = {
      .offset = AT(test_clock),
      .help = "for tests: let memcached's debugtime command move the expiry clock"},
     GB_SERVE_CLUSTER_OPTIONS(gb_serve_settings),
-    {0},
+    {},
 };

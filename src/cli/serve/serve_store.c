@@ -50,7 +50,7 @@ static bool stays_as_it_is(const struct goblin_options *store)
 {
     const struct goblin_resize_options check = {
         .store = store, .check_only = true, .caches_only = true};
-    const int result = goblin_resize(&check, &(struct goblin_error){{0}});
+    const int result = goblin_resize(&check, &(struct goblin_error){});
     return result != GOBLIN_OK && result != -ENOENT;
 }
 

@@ -102,7 +102,7 @@ int gb_daemon_switch_user(const struct gb_daemon_user *user)
 void gb_daemon_lock_memory(void)
 {
     const struct rlimit unlimited = {.rlim_cur = RLIM_INFINITY, .rlim_max = RLIM_INFINITY};
-    struct rlimit limit = {0};
+    struct rlimit limit = {};
     (void)setrlimit(RLIMIT_MEMLOCK, &unlimited); /* root may; the result is checked below */
     /* With a finite limit, locking would be useless and would make later mappings fail. */
     if (getrlimit(RLIMIT_MEMLOCK, &limit) != 0 || limit.rlim_cur != RLIM_INFINITY) {

@@ -9,7 +9,6 @@
 #ifndef GB_CLI_DAEMON_H
 #define GB_CLI_DAEMON_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <sys/types.h>
 

@@ -19,7 +19,7 @@ enum gb_exit {
 
 /* Prints the message and returns `code`, so that the caller can return both in one statement.
  * Warnings pass GB_EXIT_OK. Threads: any. */
-__attribute__((format(printf, 2, 3))) enum gb_exit gb_print_error(enum gb_exit code,
-                                                                  const char *format, ...);
+[[gnu::format(printf, 2, 3)]] enum gb_exit gb_print_error(enum gb_exit code, const char *format,
+                                                          ...);
 
 #endif

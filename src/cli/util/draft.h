@@ -10,7 +10,6 @@
 #ifndef GB_CLI_DRAFT_H
 #define GB_CLI_DRAFT_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 #include "base/tempfile.h"

@@ -7,8 +7,6 @@
 #ifndef GB_CLI_MOUNTS_H
 #define GB_CLI_MOUNTS_H
 
-#include <stdbool.h>
-
 #include <goblin/error.h>
 
 /* Returns whether the directory is absent, or empty apart from lost+found. */

@@ -10,7 +10,6 @@
 #ifndef GB_CLI_SINK_H
 #define GB_CLI_SINK_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "cli/util/draft.h"

@@ -8,7 +8,6 @@
 #ifndef GB_CLI_TEXT_H
 #define GB_CLI_TEXT_H
 
-#include <stdbool.h>
 #include <stdio.h>
 
 #include <goblin/goblin.h>

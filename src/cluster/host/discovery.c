@@ -234,7 +234,7 @@ static int poll_until_decided(struct discovery *discovery, struct gb_peers *peer
     int64_t found_at_ms = gb_clock_read_ms(CLOCK_BOOTTIME) + listen_ms;
     while (options->interrupted == NULL || *options->interrupted == 0) {
         struct pollfd fds[GB_PEERS_FDS];
-        struct goblin_error why = {{0}};
+        struct goblin_error why = {};
         uint64_t running = 0;
         gb_peers_fill_pollfds(peers, fds);
         (void)poll(fds, GB_PEERS_FDS, POLL_MS);

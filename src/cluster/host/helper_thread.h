@@ -11,7 +11,6 @@
 #include <pthread.h>
 #include <semaphore.h>
 #include <stdatomic.h>
-#include <stdbool.h>
 
 struct gb_helper_thread {
     int (*run)(void *arg); /* the owner sets this field and the next two before the start */

@@ -53,7 +53,7 @@ void gb_node_host_log(const struct gb_cluster *cluster, enum goblin_log_level le
     }
 }
 
-_Noreturn void gb_node_host_fail(const struct gb_cluster *cluster, const char *text)
+[[noreturn]] void gb_node_host_fail(const struct gb_cluster *cluster, const char *text)
 {
     gb_node_host_log(cluster, GOBLIN_LOG_ERROR, text);
     _exit(EXIT_FAILED);
@@ -291,7 +291,7 @@ static void update_founding(struct gb_cluster *cluster)
 static void publish_status(struct gb_cluster *cluster)
 {
     const struct gb_link_expiry expiry =
-        cluster->peers != NULL ? gb_peers_expiry(cluster->peers) : (struct gb_link_expiry){0};
+        cluster->peers != NULL ? gb_peers_expiry(cluster->peers) : (struct gb_link_expiry){};
     (void)pthread_mutex_lock(&cluster->lock);
     gb_node_announce(cluster->node, cluster->redis_address);
     gb_node_status(cluster->node, &cluster->status);

@@ -163,7 +163,7 @@ void gb_node_host_log(const struct gb_cluster *cluster, enum goblin_log_level le
                       const char *text);
 /* Logs an error and exits the process. Everything that the node has acknowledged is in its
  * journal. */
-_Noreturn void gb_node_host_fail(const struct gb_cluster *cluster, const char *text);
+[[noreturn]] void gb_node_host_fail(const struct gb_cluster *cluster, const char *text);
 /* Copies the node's latest status. A stalled node is reported as a follower that is not ready and
  * knows no leader. */
 void gb_node_host_status(struct gb_cluster *cluster, struct gb_kv_status *status);

@@ -66,8 +66,7 @@ struct resize {
 
 /* ---- progress ------------------------------------------------------------------------------ */
 
-__attribute__((format(printf, 2, 3))) static void report(struct resize *resize, const char *format,
-                                                         ...)
+[[gnu::format(printf, 2, 3)]] static void report(struct resize *resize, const char *format, ...)
 {
     char text[256];
     va_list arguments;
@@ -293,7 +292,7 @@ static int trim_journal(struct resize *resize, struct goblin_error *error)
 static int resize_stores(struct resize *resize, const struct gb_layout_plan *plan,
                          struct goblin_error *error)
 {
-    struct goblin_resize_result result = {0};
+    struct goblin_resize_result result = {};
     struct goblin_resize_options options = {
         .store = &plan->journal, .result = &result, .on_progress = on_progress, .arg = resize};
     resize->progress.store = "journal";
@@ -304,7 +303,7 @@ static int resize_stores(struct resize *resize, const struct gb_layout_plan *pla
         faccessat(resize->directory.fd, GB_LAYOUT_DATA "/RESIZE", F_OK, 0) != 0) {
         return GOBLIN_OK;
     }
-    result = (struct goblin_resize_result){0};
+    result = (struct goblin_resize_result){};
     options.store = &plan->data;
     resize->progress.store = "data";
     if (rc >= 0) {

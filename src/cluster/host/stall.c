@@ -144,7 +144,7 @@ static void *run_monitor(void *arg)
 {
     struct gb_cluster *cluster = arg;
     struct gb_stall *stall = &cluster->stall;
-    struct durations durations = {0};
+    struct durations durations = {};
     gb_log_never_wait(); /* the log file may be on the hung disk */
     (void)pthread_mutex_lock(&stall->lock);
     while (!stall->stopping) {

@@ -9,7 +9,7 @@
 
 #include "cluster/node/consensus.h"
 
-_Static_assert(RAFT_VERSION_NUMBER == 2201, "the guards are those of libraft 0.22.1");
+static_assert(RAFT_VERSION_NUMBER == 2201, "the guards are those of libraft 0.22.1");
 
 /* The limit on unacknowledged entries for each follower, and on the entries in one step. */
 #define GB_CONSENSUS_INFLIGHT 512u

@@ -15,9 +15,8 @@
 
 /* ---- node.c -------------------------------------------------------------------------------- */
 
-__attribute__((format(printf, 3, 4))) void gb_node_log(struct gb_node *node,
-                                                       enum goblin_log_level level,
-                                                       const char *format, ...);
+[[gnu::format(printf, 3, 4)]] void gb_node_log(struct gb_node *node, enum goblin_log_level level,
+                                               const char *format, ...);
 /* Fails the node if `rc` is negative: logs that `what` failed, and stops all further work
  * permanently. Returns false if the node has failed, now or earlier. */
 bool gb_node_check(struct gb_node *node, int rc, const char *what);

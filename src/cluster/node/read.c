@@ -79,7 +79,7 @@ uint64_t gb_read_majority_value(struct gb_node *node, uint64_t own,
                                                     const struct gb_follower_state *))
 {
     GB_DEV_ASSERT(gb_node_leads(node));
-    uint64_t sorted[GB_KV_MEMBERS_MAX] = {0};
+    uint64_t sorted[GB_KV_MEMBERS_MAX] = {};
     unsigned count = 0;
     for (unsigned i = 0; i < node->members.count; i++) {
         const struct gb_kv_member *member = &node->members.list[i];

@@ -336,7 +336,7 @@ static bool decode_write(struct gb_node *node, const struct gb_call *call,
 {
     struct goblin_slice bytes = gb_codec_slice(&call->request);
     if (call->kind == GB_CALL_PART) {
-        return gb_call_decode_part(&(struct gb_kv_part){0}, request, &bytes, &node->scratch) >= 0;
+        return gb_call_decode_part(&(struct gb_kv_part){}, request, &bytes, &node->scratch) >= 0;
     }
     return call->kind == GB_CALL_WRITE && gb_call_decode(request, bytes, &node->scratch) >= 0;
 }

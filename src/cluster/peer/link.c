@@ -79,7 +79,7 @@ static uint64_t earlier_expiry(uint64_t so_far_s, gnutls_x509_crt_t certificate)
  * changed since they were loaded. */
 static struct gb_link_expiry find_expiry(gnutls_certificate_credentials_t credentials)
 {
-    struct gb_link_expiry expiry = {0};
+    struct gb_link_expiry expiry = {};
     gnutls_x509_crt_t *chain = NULL;
     unsigned count = 0;
     if (gnutls_certificate_get_x509_crt(credentials, 0, &chain, &count) >= 0) {

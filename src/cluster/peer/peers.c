@@ -587,7 +587,7 @@ void gb_peers_reload(struct gb_peers *peers)
 
 struct gb_link_expiry gb_peers_expiry(const struct gb_peers *peers)
 {
-    return peers->identity != NULL ? gb_link_expiry(peers->identity) : (struct gb_link_expiry){0};
+    return peers->identity != NULL ? gb_link_expiry(peers->identity) : (struct gb_link_expiry){};
 }
 
 /* Marks the connections dialled to a moved or removed member, and ends the unestablished ones. */

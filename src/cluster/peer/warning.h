@@ -7,7 +7,6 @@
 #ifndef GB_CLUSTER_WARNING_H
 #define GB_CLUSTER_WARNING_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* The wait before logging another cause, or a cleared warning again. */

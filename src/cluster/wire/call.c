@@ -7,7 +7,7 @@
 #include "base/assert.h"
 #include "base/bits.h"
 
-_Static_assert(GB_KV_ITEMS_MAX <= UINT16_MAX, "a request counts its items in two bytes");
+static_assert(GB_KV_ITEMS_MAX <= UINT16_MAX, "a request counts its items in two bytes");
 
 #define TIMEOUT_MS_MAX  10000u
 #define RESPONSE_HEADER 20u /* status, latest version, leader */

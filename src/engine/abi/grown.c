@@ -12,11 +12,11 @@
 
 #include "engine/abi/sizes.h"
 
-_Static_assert(GOBLIN_VERSION_NUMBER < GOBLIN_MAKE_VERSION(0, 8, 0),
-               "0.7 is released: move its symbols to released.c, with fixed sizes");
+static_assert(GOBLIN_VERSION_NUMBER < GOBLIN_MAKE_VERSION(0, 8, 0),
+              "0.7 is released: move its symbols to released.c, with fixed sizes");
 
 #define ASSERT_NOT_GROWN(name, size)                                                               \
-    _Static_assert(sizeof(struct name) == (size), #name " has grown: use GOBLIN_SYMBOL")
+    static_assert(sizeof(struct name) == (size), #name " has grown: use GOBLIN_SYMBOL")
 
 ASSERT_NOT_GROWN(goblin_put_options, GB_FIRST_PUT_OPTIONS_SIZE);
 ASSERT_NOT_GROWN(goblin_amendment, GB_FIRST_AMENDMENT_SIZE);

@@ -162,7 +162,7 @@ int goblin_check_sized(const struct goblin_check_options *options,
 {
     struct goblin_check_options own;
     struct goblin_options store;
-    struct goblin_check_result found = {0};
+    struct goblin_check_result found = {};
     int rc = import_options(&own, sizeof(own), options, options_size, error);
     if (rc >= 0) {
         rc = import_options(&store, sizeof(store), own.store, store_size, error);
@@ -221,7 +221,7 @@ int goblin_amend_sized(struct goblin *store, struct goblin_slice key,
         return gb_native_amend(store, key, amendment, before);
     }
     struct goblin_amendment own;
-    struct goblin_info info = {0};
+    struct goblin_info info = {};
     int rc = import_struct(&own, sizeof(own), amendment, amendment_size);
     if (rc >= 0) {
         rc = gb_native_amend(store, key, &own, &info);

@@ -6,8 +6,8 @@
 
 /* The size of a struct when its last field was `last` and its alignment that of `widest`. */
 #define GB_SIZE_THROUGH(name, last, widest)                                                        \
-    ((offsetof(struct name, last) + sizeof(((struct name *)0)->last) + _Alignof(widest) - 1) /     \
-     _Alignof(widest) * _Alignof(widest))
+    ((offsetof(struct name, last) + sizeof(((struct name *)0)->last) + alignof(widest) - 1) /      \
+     alignof(widest) * alignof(widest))
 
 #define GB_FIRST_OPTIONS_SIZE        GB_SIZE_THROUGH(goblin_options, clock_arg, uint64_t)
 #define GB_FIRST_PUT_OPTIONS_SIZE    GB_SIZE_THROUGH(goblin_put_options, nowait, uint64_t)

@@ -295,7 +295,7 @@ static int repair_store(struct gb_check *check, struct goblin_error *error)
 int gb_native_check(const struct goblin_check_options *options, struct goblin_check_result *result,
                     struct goblin_error *error)
 {
-    *result = (struct goblin_check_result){0};
+    *result = (struct goblin_check_result){};
     struct gb_check check = {.options = options, .result = result};
     check.last = &check.first;
     int rc = inspect_store(&check, error);

@@ -105,7 +105,7 @@ static void check_missing(struct gb_check *check, const struct gb_drive *drive)
 static void check_superblock(struct gb_check *check, const struct gb_drive *drive)
 {
     static const unsigned char zeros[GB_BLOCK];
-    unsigned char blocks[2 * GB_BLOCK] = {0};
+    unsigned char blocks[2 * GB_BLOCK] = {};
     struct gb_finding finding = {.problem = GB_PROBLEM_SUPERBLOCK};
     path_in(finding.path, sizeof(finding.path), drive->dir, "GOBLIN");
     int64_t n = gb_drive_read(drive, drive->identity_file, blocks, sizeof(blocks), 0, NULL);

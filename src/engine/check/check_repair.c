@@ -131,7 +131,7 @@ static int repair_segment(struct goblin *store, const struct gb_finding *finding
     case GB_PROBLEM_DISCARDED:
     case GB_PROBLEM_TORN:
         /* Erase its magic. */
-        return patch_segment(segment, finding->offset, (const unsigned char[8]){0}, 8);
+        return patch_segment(segment, finding->offset, (const unsigned char[8]){}, 8);
     case GB_PROBLEM_DRIVE_MISSING:
     case GB_PROBLEM_DRIVE_STALE:
     case GB_PROBLEM_COPIED:

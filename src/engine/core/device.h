@@ -11,7 +11,6 @@
 #define GB_ENGINE_DEVICE_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 struct goblin;

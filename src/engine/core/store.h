@@ -8,7 +8,6 @@
 #include <errno.h>
 #include <pthread.h>
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include <goblin/goblin.h>
@@ -226,8 +225,9 @@ static inline int gb_check_key(struct goblin_slice key)
     return key.data != NULL && key.len >= 1 && key.len <= GOBLIN_KEY_MAX ? 0 : GOBLIN_EKEY;
 }
 
-void gb_store_log(const struct goblin *store, enum goblin_log_level level, const char *format, ...)
-    __attribute__((format(printf, 3, 4)));
+[[gnu::format(printf, 3, 4)]] void gb_store_log(const struct goblin *store,
+                                                enum goblin_log_level level, const char *format,
+                                                ...);
 
 /* Does what goblin_open does, on the given I/O backend and without background threads
  * (maintenance.h).

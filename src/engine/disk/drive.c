@@ -184,7 +184,7 @@ static bool is_unfinished(const unsigned char *blocks, int64_t len)
  * completed and the directory has no other files (`alone`), or else an error. */
 static int read_identity(struct gb_drive *drive, bool alone)
 {
-    unsigned char blocks[2 * GB_BLOCK] = {0};
+    unsigned char blocks[2 * GB_BLOCK] = {};
     int64_t n = gb_drive_read(drive, drive->identity_file, blocks, sizeof(blocks), 0, NULL);
     if (n < 0) {
         return (int)n;

@@ -58,8 +58,8 @@ static int check_mounted(const struct gb_drive *drive)
     if (rc < 0) {
         return rc;
     }
-    struct gb_fingerprint found = {0};
-    struct gb_fingerprint own = {0};
+    struct gb_fingerprint found = {};
+    struct gb_fingerprint own = {};
     rc = ops->file_fingerprint(file, &found);
     if (rc >= 0) {
         rc = ops->file_fingerprint(drive->identity_file, &own);

@@ -3,7 +3,6 @@
 #define GB_ENGINE_DRIVE_STATE_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "engine/disk/outage.h"

@@ -46,8 +46,8 @@ struct drive_set {
     struct goblin_error *error;
 };
 
-static void warn(const struct drive_set *set, const char *format, ...)
-    __attribute__((format(printf, 2, 3)));
+[[gnu::format(printf, 2, 3)]] static void warn(const struct drive_set *set, const char *format,
+                                               ...);
 
 static void warn(const struct drive_set *set, const char *format, ...)
 {
@@ -365,7 +365,7 @@ static int retry_failed_claims(struct drive_set *set, int *claims)
 /* Claims every directory, then creates the store or checks its drives against each other. */
 static int open_all(struct drive_set *set)
 {
-    int claims[GB_DRIVES_MAX] = {0};
+    int claims[GB_DRIVES_MAX] = {};
     unsigned present_count = 0;
     bool opened = false; /* the store has been opened before */
     /* The last drive that exists but could not be claimed; 0 if there is none. */

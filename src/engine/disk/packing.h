@@ -8,7 +8,6 @@
 #ifndef GB_ENGINE_PACKING_H
 #define GB_ENGINE_PACKING_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/bits.h"

@@ -73,7 +73,7 @@ void gb_segments_fini(struct gb_segments *segments)
     (void)pthread_mutex_destroy(&segments->superblock_lock);
     (void)pthread_mutex_destroy(&segments->streams_lock);
     (void)pthread_cond_destroy(&segments->freed);
-    *segments = (struct gb_segments){0};
+    *segments = (struct gb_segments){};
 }
 
 int gb_segment_path(const struct gb_segments *segments, uint32_t slot, char *path, size_t len)
@@ -361,7 +361,7 @@ static void reset_locked(struct gb_segment *segment)
     segment->cleaning.phase = GB_PHASE_NONE;
     segment->cleaning.unfound_objects = 0;
     segment->cleaning.failures = segment->cleaning.sync_failures = 0;
-    segment->cleaning.collect = segment->cleaning.rewrite = (struct gb_backoff){0};
+    segment->cleaning.collect = segment->cleaning.rewrite = (struct gb_backoff){};
     segment->cleaning.replacements_synced = false;
     atomic_store(&segment->dirty, false);
     atomic_store(&segment->health.unsafe, false);

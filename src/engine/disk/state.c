@@ -67,7 +67,7 @@ static int write_block(const struct gb_drive *drive, struct gb_file *file, uint6
  * another store. */
 static int merge_drive_state(const struct gb_drive *drive, struct gb_state_info *state)
 {
-    struct gb_fingerprint fingerprint = {0};
+    struct gb_fingerprint fingerprint = {};
     unsigned char block[GB_BLOCK];
     struct gb_state_block found;
     int rc = read_block(drive, 0, block, &fingerprint);
@@ -101,7 +101,7 @@ static int merge_drive_state(const struct gb_drive *drive, struct gb_state_info 
 /* Sets drive->boot. Returns 0 or a read error. */
 static int read_boot(struct gb_drive *drive)
 {
-    struct gb_fingerprint fingerprint = {0};
+    struct gb_fingerprint fingerprint = {};
     unsigned char block[GB_BLOCK];
     struct gb_state_boot found;
     uint64_t id = drive->missing ? 0 : drive->io->boot_id;
@@ -138,7 +138,7 @@ int gb_state_read(struct gb_drive *drives, unsigned count, struct gb_state_info 
 static int write_drive_state(const struct gb_drive *drive, struct gb_state_block *state, bool sync)
 {
     struct gb_file *file = NULL;
-    struct gb_fingerprint fingerprint = {0};
+    struct gb_fingerprint fingerprint = {};
     int rc = open_state(drive, GB_OPEN_CREATE, &file, &fingerprint);
     if (rc < 0) {
         return rc;
@@ -175,7 +175,7 @@ int gb_state_write(const struct gb_drive *drives, unsigned count, const struct g
 
 int gb_state_read_files(const struct gb_drive *drive, struct gb_state_files *files)
 {
-    struct gb_fingerprint fingerprint = {0};
+    struct gb_fingerprint fingerprint = {};
     unsigned char block[GB_BLOCK];
     int rc = drive->missing ? 0 : read_block(drive, GB_BLOCK, block, &fingerprint);
     if (rc <= 0) {
@@ -195,7 +195,7 @@ int gb_state_write_files(const struct gb_drive *drive, struct gb_state_files *fi
         return 0;
     }
     struct gb_file *file = NULL;
-    struct gb_fingerprint fingerprint = {0};
+    struct gb_fingerprint fingerprint = {};
     int rc = open_state(drive, GB_OPEN_CREATE, &file, &fingerprint);
     if (rc < 0) {
         return rc;
@@ -209,7 +209,7 @@ int gb_state_write_files(const struct gb_drive *drive, struct gb_state_files *fi
 int gb_state_erase_files(const struct gb_drive *drive)
 {
     struct gb_file *file = NULL;
-    struct gb_fingerprint fingerprint = {0};
+    struct gb_fingerprint fingerprint = {};
     int rc = open_state(drive, 0, &file, &fingerprint);
     if (rc < 0) {
         return rc;
@@ -228,7 +228,7 @@ int gb_state_erase_files(const struct gb_drive *drive)
 void gb_state_record_boot(const struct gb_drive *drive, uint64_t sequence)
 {
     struct gb_file *file = NULL;
-    struct gb_fingerprint fingerprint = {0};
+    struct gb_fingerprint fingerprint = {};
     struct gb_state_boot boot = {
         .id = drive->missing ? 0 : drive->io->boot_id,
         .first_sequence = gb_min(drive->boot.first_sequence, sequence),

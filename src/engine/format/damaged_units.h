@@ -8,7 +8,6 @@
 #ifndef GB_ENGINE_DAMAGED_UNITS_H
 #define GB_ENGINE_DAMAGED_UNITS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -63,8 +63,8 @@ enum footer_offset {
 #define SEGMENT_BYTES_MIN (UINT64_C(1) << 14)
 #define SEGMENT_BYTES_MAX (UINT64_C(1) << 35)
 
-_Static_assert(FOOTER_PIECES + 4 * GB_PIECES_MAX <= GB_SEAL_SUM_AT, "a footer fits its block");
-_Static_assert(SEGMENT_BYTES_MAX >> 3 <= UINT64_C(1) << 32, "a piece is named in 32 bits");
+static_assert(FOOTER_PIECES + 4 * GB_PIECES_MAX <= GB_SEAL_SUM_AT, "a footer fits its block");
+static_assert(SEGMENT_BYTES_MAX >> 3 <= UINT64_C(1) << 32, "a piece is named in 32 bits");
 
 /* ---- the shared frame ----------------------------------------------------------------------- */
 

@@ -26,7 +26,6 @@
 #ifndef GB_ENGINE_FORMAT_H
 #define GB_ENGINE_FORMAT_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

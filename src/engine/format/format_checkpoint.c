@@ -35,7 +35,7 @@ enum chunk_offset {
     CHUNK_CHECKSUM = 24,
 };
 
-_Static_assert(CHUNK_CHECKSUM + 8 == GB_CHUNK_HEADER, "the sum ends the chunk header");
+static_assert(CHUNK_CHECKSUM + 8 == GB_CHUNK_HEADER, "the sum ends the chunk header");
 
 /* ---- the head block ------------------------------------------------------------------------- */
 

@@ -5,7 +5,6 @@
 #ifndef GB_ENGINE_FORMAT_CHECKPOINT_H
 #define GB_ENGINE_FORMAT_CHECKPOINT_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -27,7 +27,7 @@ enum clears_offset {
     CLEARS_END = 160,
 };
 
-_Static_assert(CLEARS_BEFORE + 8 * GB_CLEARS_GROUPS == CLEARS_END, "the sequences fit");
+static_assert(CLEARS_BEFORE + 8 * GB_CLEARS_GROUPS == CLEARS_END, "the sequences fit");
 
 void gb_clears_block_encode(const struct gb_clears_block *clears, unsigned char *block)
 {

@@ -43,7 +43,7 @@ enum record_offset {
     RECORD_CHECKSUM = 72,
 };
 
-_Static_assert(RECORD_CHECKSUM + 8 == GB_RECORD_HEADER, "the sum ends the header");
+static_assert(RECORD_CHECKSUM + 8 == GB_RECORD_HEADER, "the sum ends the header");
 
 /* ---- records ------------------------------------------------------------------------------- */
 

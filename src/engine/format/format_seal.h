@@ -9,7 +9,6 @@
 #ifndef GB_ENGINE_FORMAT_SEAL_H
 #define GB_ENGINE_FORMAT_SEAL_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "engine/format/format.h"

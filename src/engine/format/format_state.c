@@ -44,8 +44,8 @@ enum state_offset {
     BOOT_END = 48,
 };
 
-_Static_assert(STATE_SKEWS + GB_STATE_SKEWS * SKEW_SIZE == STATE_CLOCK_LAST, "the skews fit");
-_Static_assert(FILES_BITS + GB_STATE_FILES_BYTES == GB_SEAL_SUM_AT, "the bits fill the block");
+static_assert(STATE_SKEWS + GB_STATE_SKEWS * SKEW_SIZE == STATE_CLOCK_LAST, "the skews fit");
+static_assert(FILES_BITS + GB_STATE_FILES_BYTES == GB_SEAL_SUM_AT, "the bits fill the block");
 
 static void encode_skews(const struct gb_state_skews *skews, unsigned char *block)
 {

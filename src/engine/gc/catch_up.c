@@ -12,7 +12,7 @@ static void make_even(void *arg, struct gb_locked *locked, struct gb_item *item)
 {
     (void)locked;
     struct goblin *store = arg;
-    struct gb_record record = {0};
+    struct gb_record record = {};
     gb_item_fill_record(item, &record);
     if (record.expires_ms % 2 != 0) {
         record.expires_ms = gb_steady_shift(record.expires_ms, -1);

@@ -407,7 +407,7 @@ static int move_unlisted_objects(struct emptying *emptying)
 {
     struct goblin *store = emptying->store;
     struct emptying_unlisted unlisted = {.emptying = emptying};
-    struct gb_catalog_cursor cursor = {0};
+    struct gb_catalog_cursor cursor = {};
     bool more = true;
     uint64_t count = 0;
     int rc = 0;

@@ -158,7 +158,7 @@ static int delete_parts(struct volatile_step *step, struct goblin_slice key,
 static int evict_object(struct volatile_step *step, const struct gb_entry *entry)
 {
     const struct goblin_slice key = {entry->key, entry->record.key_len};
-    struct goblin_info deleted = {0};
+    struct goblin_info deleted = {};
     int rc = delete_object(step, key, entry->record.sequence, NULL, &deleted);
     if (rc <= 0) {
         return rc;
@@ -405,7 +405,7 @@ int gb_evict_volatile_for_disk(struct goblin *store, uint32_t unwritable)
         }
         int rc = evict_segment(store, segment);
         if (rc == 0) {
-            store->cleaning.ends[segment->lane].backoff = (struct gb_backoff){0};
+            store->cleaning.ends[segment->lane].backoff = (struct gb_backoff){};
             result = 1;
         } else if (rc != -ENOSPC) { /* the next collection may end a lack of space */
             back_off(store, segment);
@@ -450,7 +450,7 @@ static int step_for_memory(struct goblin *store, struct gb_segment *segment, uin
     if (rc < 0) {
         return rc;
     }
-    end->backoff = (struct gb_backoff){0};
+    end->backoff = (struct gb_backoff){};
     end->sequence = step.sequence;
     end->offset = step.has_ended_early ? step.walk.stretch.to : 0;
     if (step.objects > 0) {

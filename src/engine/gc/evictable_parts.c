@@ -57,7 +57,7 @@ void gb_evictable_parts_tick(struct goblin *store)
     struct evictable_part_walk weighing = {store, &walk->sums};
     if (!is_needed(store)) {
         walk->cursor = 0;
-        walk->sums = (struct gb_part_sums){0};
+        walk->sums = (struct gb_part_sums){};
     } else if (goblin_iterate(store, &walk->cursor, STEP_OBJECTS, add_if_evictable, &weighing) <
                0) {
         return;
@@ -65,13 +65,13 @@ void gb_evictable_parts_tick(struct goblin *store)
     if (walk->cursor == 0) {
         atomic_store_explicit(&walk->disk_bytes, walk->sums.disk_bytes, memory_order_relaxed);
         atomic_store_explicit(&walk->key_bytes, walk->sums.key_bytes, memory_order_relaxed);
-        walk->sums = (struct gb_part_sums){0};
+        walk->sums = (struct gb_part_sums){};
     }
 }
 
 struct gb_part_sums gb_evictable_parts_get(struct goblin *store)
 {
-    struct gb_part_sums sums = {0};
+    struct gb_part_sums sums = {};
     if (!is_needed(store)) {
         return sums;
     }
@@ -79,7 +79,7 @@ struct gb_part_sums gb_evictable_parts_get(struct goblin *store)
         struct evictable_part_walk weighing = {store, &sums};
         uint64_t cursor = 0;
         const int rc = goblin_iterate(store, &cursor, 0, add_if_evictable, &weighing);
-        return rc < 0 ? (struct gb_part_sums){0} : sums;
+        return rc < 0 ? (struct gb_part_sums){} : sums;
     }
     const struct gb_part_walk *walk = &store->cleaning.parts;
     sums.disk_bytes = atomic_load_explicit(&walk->disk_bytes, memory_order_relaxed);

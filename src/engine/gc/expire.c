@@ -315,7 +315,7 @@ void gb_expire_count_at_open(struct goblin *store)
         .objects =
             gb_counters_get(&store->counters, GB_COUNT_left_expired), /* removed during recovery */
     };
-    struct gb_catalog_cursor cursor = {0};
+    struct gb_catalog_cursor cursor = {};
     while (gb_earliest_is_due(&store->expiry.earliest, count.now_ms) &&
            gb_catalog_step_expired(store, &cursor, count.now_ms, count_if_expired, &count)) {
     }

@@ -18,7 +18,6 @@
 #include "engine/gc/health_probe.h"
 
 #include <errno.h>
-#include <stdalign.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -227,7 +226,7 @@ static bool start_if_due(struct gb_backoff *backoff, int64_t now_ms, bool ongoin
         return false;
     }
     if (!ongoing && now_ms - backoff->since_ms > QUIET_MS) {
-        *backoff = (struct gb_backoff){0};
+        *backoff = (struct gb_backoff){};
     }
     gb_backoff_extend(backoff, now_ms);
     return true;
@@ -255,7 +254,7 @@ static void check_reads(struct goblin *store, unsigned number)
             goblin_strerror(atomic_load(&outage->error)));
     }
     if (rc == 0) {
-        outage->backoff = (struct gb_backoff){0};
+        outage->backoff = (struct gb_backoff){};
     }
     end_probe(store, drive, outage, "reads", rc);
 }

@@ -314,7 +314,7 @@ unsigned gb_reinsertion_count_of_owner(const struct gb_mover *mover, struct gobl
     const struct goblin_slice name = gb_parts_owner(key, buffer);
     struct gb_lookup lookup;
     const struct gb_item *owner = gb_catalog_lock(store, name.data, name.len, &lookup);
-    struct goblin_info info = {0};
+    struct goblin_info info = {};
     unsigned reinsertions = 0;
     uint64_t generation = 0;
     if (owner != NULL && !gb_item_ram_only(owner)) {

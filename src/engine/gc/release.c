@@ -92,7 +92,7 @@ static int release_extents(struct goblin *store, const struct gb_emptied_group *
 void gb_release_sync(struct goblin *store, struct gb_emptied_group *group)
 {
     bool due[GB_LANES_MAX] = {false};
-    int errors[GB_LANES_MAX] = {0};
+    int errors[GB_LANES_MAX] = {};
     for (unsigned i = 0; i < group->count; i++) {
         struct gb_segment *segment = group->entries[i].victim.segment;
         bool failing = atomic_load(&segment->health.failing);

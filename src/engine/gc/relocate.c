@@ -449,7 +449,7 @@ uint32_t gb_relocate_small_objects(struct gb_mover *mover, const struct gb_entry
 {
     GB_DEV_ASSERT(count <= GB_SEGMENT_READER_PREVIEW);
     struct goblin *store = mover->store;
-    uint64_t hashes[GB_SEGMENT_READER_PREVIEW] = {0};
+    uint64_t hashes[GB_SEGMENT_READER_PREVIEW] = {};
     for (size_t i = 0; i < count; i++) {
         hashes[i] = gb_index_hash(store->index, entries[i].key, entries[i].record.key_len);
     }

@@ -7,8 +7,6 @@
 #ifndef GB_ENGINE_VICTIM_H
 #define GB_ENGINE_VICTIM_H
 
-#include <stdbool.h>
-
 #include "engine/core/store.h"
 
 /* Whether a victim's unread objects are evicted, and how they are kept from returning (drop.c). */

@@ -44,7 +44,7 @@ void gb_victim_defer(struct goblin *store, struct gb_segment *segment, int error
 static bool forget_failures(void *arg, struct gb_segment *segment)
 {
     (void)arg;
-    segment->cleaning.collect = segment->cleaning.rewrite = (struct gb_backoff){0};
+    segment->cleaning.collect = segment->cleaning.rewrite = (struct gb_backoff){};
     atomic_store(&segment->cleaning.error, 0);
     return false;
 }

@@ -93,7 +93,7 @@ void gb_arena_fini(struct gb_arena *arena)
         (void)pthread_mutex_destroy(&arena->lock);
     }
     free(arena->blocks);
-    *arena = (struct gb_arena){0};
+    *arena = (struct gb_arena){};
 }
 
 uint32_t gb_arena_item_max(const struct gb_arena *arena)

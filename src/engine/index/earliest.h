@@ -16,7 +16,6 @@
 #define GB_ENGINE_EARLIEST_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include <goblin/goblin.h>

@@ -21,7 +21,6 @@
 #define GB_ENGINE_INDEX_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

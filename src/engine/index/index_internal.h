@@ -10,7 +10,6 @@
 #define GB_ENGINE_INDEX_INTERNAL_H
 
 #include <sched.h>
-#include <stdalign.h>
 
 #include "base/pause.h"
 #include "engine/index/index.h"
@@ -50,7 +49,7 @@ struct gb_bucket {
     _Atomic uint64_t slots[GB_BUCKET_SLOTS]; /* 0: empty */
 };
 
-_Static_assert(sizeof(struct gb_bucket) == 64, "a bucket is a cache line");
+static_assert(sizeof(struct gb_bucket) == 64, "a bucket is a cache line");
 
 /* The count of entries is divided into stripes by the low bits of the hash. Writers thus rarely
  * share a cache line, and each stripe alone is a fair sample of how full the table is. */

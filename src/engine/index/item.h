@@ -23,7 +23,6 @@
 #define GB_ENGINE_ITEM_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -57,7 +56,7 @@ struct gb_item_wide {
 #define GB_HEADER_SHORT_BYTES ((uint32_t)offsetof(struct gb_item, flags))
 #define GB_HEADER_WIDE_BYTES  ((uint32_t)sizeof(struct gb_item_wide))
 
-_Static_assert(GB_HEADER_SHORT_BYTES == 28 && GB_HEADER_WIDE_BYTES == 48, "headers have no gaps");
+static_assert(GB_HEADER_SHORT_BYTES == 28 && GB_HEADER_WIDE_BYTES == 48, "headers have no gaps");
 
 /* A *warm* item has no resident bytes, but records how many it had before the store was last
  * closed, so that warming can read them back. */

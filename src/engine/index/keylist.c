@@ -127,7 +127,7 @@ static struct successor_change plan_successor_change(const struct gb_keylist *li
                                                      const struct gb_keylist_position *position)
 {
     if (position->at == list->used) {
-        return (struct successor_change){0};
+        return (struct successor_change){};
     }
     struct gb_keylist_entry next = gb_keylist_entry(list, position->at);
     uint32_t dropped = position->next_shared - next.shared;

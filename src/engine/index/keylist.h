@@ -23,7 +23,6 @@
 #ifndef GB_ENGINE_KEYLIST_H
 #define GB_ENGINE_KEYLIST_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include <goblin/goblin.h>

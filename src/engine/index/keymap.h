@@ -12,7 +12,6 @@
 #ifndef GB_ENGINE_KEYMAP_H
 #define GB_ENGINE_KEYMAP_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/rng.h"

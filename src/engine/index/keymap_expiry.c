@@ -23,8 +23,8 @@
  * first unit. This is the number of units in a range. */
 #define REGION_UNITS (GB_EARLIEST_REGION_BYTES / GB_KEYPAGES_UNIT)
 
-_Static_assert(GB_KEYPAGES_UNITS_MAX % REGION_UNITS == 0,
-               "a range is within one word of the bitmap");
+static_assert(GB_KEYPAGES_UNITS_MAX % REGION_UNITS == 0,
+              "a range is within one word of the bitmap");
 
 void gb_keymap_track_expiries(struct gb_keymap *map, struct gb_earliest *earliest,
                               gb_keymap_expiry_fn expiry_of, const void *arg)

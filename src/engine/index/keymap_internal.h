@@ -2,8 +2,6 @@
 #ifndef GB_ENGINE_KEYMAP_INTERNAL_H
 #define GB_ENGINE_KEYMAP_INTERNAL_H
 
-#include <stdalign.h>
-
 #include "engine/index/keymap.h"
 #include "engine/index/keytree_internal.h"
 
@@ -15,7 +13,7 @@
 /* The most that is repacked at once: at least three leaves and a new entry. */
 #define GB_KEYMAP_WINDOW_BYTES (40u * 1024)
 
-_Static_assert(GB_KEYMAP_WINDOW_BYTES >= 3 * GB_KEYMAP_LEAF_MAX + GB_KEYMAP_ENTRY_MAX, "they fit");
+static_assert(GB_KEYMAP_WINDOW_BYTES >= 3 * GB_KEYMAP_LEAF_MAX + GB_KEYMAP_ENTRY_MAX, "they fit");
 
 /* What the threads on one CPU write, in a cache line of its own. The two totals are this slot's
  * part of the map's, and may wrap around. */

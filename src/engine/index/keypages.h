@@ -10,7 +10,6 @@
 #define GB_ENGINE_KEYPAGES_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

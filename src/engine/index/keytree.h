@@ -9,7 +9,6 @@
 #define GB_ENGINE_KEYTREE_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <string.h>
 

@@ -13,7 +13,6 @@
 #ifndef GB_ENGINE_KEYTREE_INTERNAL_H
 #define GB_ENGINE_KEYTREE_INTERNAL_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "engine/index/index_internal.h"
@@ -37,7 +36,7 @@ struct gb_keynode {
     unsigned char bytes[];
 };
 
-_Static_assert(sizeof(struct gb_keynode) == 8, "a node's header is 8 bytes");
+static_assert(sizeof(struct gb_keynode) == 8, "a node's header is 8 bytes");
 
 /* A node on the path, and the offset of the entry that leads to the next node. */
 struct gb_keystep {

@@ -28,7 +28,7 @@ enum field {
 static const uint8_t field_bytes[FIELD_COUNT] = {6, 4, 3, 4, 2, 2, 4};
 
 /* put_number stores eight bytes for the last field, which has four. */
-_Static_assert(PLACE_AT + 7 + 1 + 25 + 4 <= GB_KEYMAP_VALUE_MAX, "the last field fits");
+static_assert(PLACE_AT + 7 + 1 + 25 + 4 <= GB_KEYMAP_VALUE_MAX, "the last field fits");
 
 struct gb_stub_layout gb_stub_layout(uint32_t slots, uint64_t segment_bytes)
 {
@@ -120,7 +120,7 @@ struct gb_stub gb_stub_decode(const struct gb_stub_layout *layout, const unsigne
 {
     const unsigned char *from = value + PLACE_AT + layout->place_bytes;
     uint64_t place = number_before(from, layout->place_bytes);
-    uint64_t fields[FIELD_COUNT] = {0};
+    uint64_t fields[FIELD_COUNT] = {};
     unsigned present = 0;
     if (from < value + value[0]) {
         present = *from++;
@@ -149,7 +149,7 @@ struct gb_stub gb_stub_decode(const struct gb_stub_layout *layout, const unsigne
 
 int64_t gb_stub_expiry(const void *layout, const unsigned char *value)
 {
-    _Static_assert(FIELD_EXPIRY == 0, "no optional field precedes the expiry");
+    static_assert(FIELD_EXPIRY == 0, "no optional field precedes the expiry");
     unsigned present_at = PLACE_AT + ((const struct gb_stub_layout *)layout)->place_bytes;
     if (present_at >= value[0] || (value[present_at] & 1u << FIELD_EXPIRY) == 0) {
         return 0;

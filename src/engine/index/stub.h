@@ -18,8 +18,6 @@
 #ifndef GB_ENGINE_STUB_H
 #define GB_ENGINE_STUB_H
 
-#include <stdalign.h>
-
 #include "engine/index/item.h"
 #include "engine/index/keymap.h"
 

@@ -14,7 +14,6 @@
 
 #include <pthread.h>
 #include <stdatomic.h>
-#include <stdbool.h>
 
 struct gb_descriptor {
     char *path; /* NULL: the file has no path, so the pool never closes it to save a descriptor */

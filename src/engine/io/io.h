@@ -20,7 +20,6 @@
 #ifndef GB_ENGINE_IO_H
 #define GB_ENGINE_IO_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -2,7 +2,6 @@
 #include "engine/io/io_many.h"
 
 #include <errno.h>
-#include <stdbool.h>
 
 #include "base/assert.h"
 

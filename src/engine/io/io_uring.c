@@ -612,7 +612,7 @@ static int run_one(struct gb_queue *queue, const struct gb_operation *operation)
     if (rc != 0) {
         return rc;
     }
-    struct gb_event event = {0};
+    struct gb_event event = {};
     rc = queue_reap(queue, &event, 1, -1);
     if (rc < 0) {
         return rc;

@@ -7,7 +7,6 @@
 #include <linux/btrfs.h>
 #include <linux/fiemap.h>
 #include <linux/fs.h>
-#include <stdalign.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -68,7 +67,7 @@ void gb_io_volume_avoid_copies(int fd)
 static bool is_shared(int fd)
 {
     alignas(struct fiemap) unsigned char
-        bytes[sizeof(struct fiemap) + EXTENTS_CHECKED * sizeof(struct fiemap_extent)] = {0};
+        bytes[sizeof(struct fiemap) + EXTENTS_CHECKED * sizeof(struct fiemap_extent)] = {};
     struct fiemap *map = (struct fiemap *)(void *)bytes;
     map->fm_length = FIEMAP_MAX_OFFSET;
     map->fm_extent_count = EXTENTS_CHECKED;
@@ -207,7 +206,7 @@ int gb_io_file_space_id(struct gb_io *io, const char *dir, uint64_t *id)
     }
     struct stat status;
     struct statfs fs;
-    struct btrfs_ioctl_fs_info_args info = {0};
+    struct btrfs_ioctl_fs_info_args info = {};
     bool known = fstat(fd, &status) == 0 && fstatfs(fd, &fs) == 0;
     int rc = known ? 0 : -errno;
     if (known && is_btrfs(&fs) && ioctl(fd, BTRFS_IOC_FS_INFO, &info) == 0) {

@@ -9,8 +9,6 @@
 #ifndef GB_ENGINE_MAP_HAZARDS_H
 #define GB_ENGINE_MAP_HAZARDS_H
 
-#include <stdbool.h>
-
 /* Returns whether such a fault may fail, which raises SIGBUS, although the page is resident and has
  * its space on the disk. */
 bool gb_map_hazards_may_raise_sigbus(int fd);

@@ -53,7 +53,7 @@ static int read_batches_file(struct goblin *store, const struct gb_drive *drive,
      * damage. */
     bool never_completed = true;
     for (unsigned copy = 0; copy < 2; copy++) {
-        unsigned char block[GB_BLOCK] = {0};
+        unsigned char block[GB_BLOCK] = {};
         struct gb_settled contents;
         bool bad_block = false;
         int64_t got =
@@ -63,7 +63,7 @@ static int read_batches_file(struct goblin *store, const struct gb_drive *drive,
             return (int)got;
         }
         gb_store_count_read(store, got > 0 ? (uint64_t)got : 0);
-        never_completed = got >= 0 && memcmp(block, (unsigned char[8]){0}, 8) == 0;
+        never_completed = got >= 0 && memcmp(block, (unsigned char[8]){}, 8) == 0;
         if (got >= 0 && gb_settled_decode(&contents, block) == 0 &&
             memcmp(contents.store_id, store->segments.store_id, sizeof(contents.store_id)) == 0) {
             *settled = gb_max(*settled, contents.settled);

@@ -25,7 +25,6 @@
 #define GB_ENGINE_DRIVE_CACHE_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "engine/disk/drive_state.h"

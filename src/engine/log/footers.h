@@ -9,8 +9,6 @@
 #ifndef GB_ENGINE_FOOTERS_H
 #define GB_ENGINE_FOOTERS_H
 
-#include <stdbool.h>
-
 struct goblin;
 
 /* Syncs the segments of all lanes that await a footer and are completely written, writes their

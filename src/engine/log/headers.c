@@ -6,7 +6,6 @@
 
 #include <errno.h>
 #include <limits.h>
-#include <stdalign.h>
 #include <string.h>
 
 #include "base/assert.h"

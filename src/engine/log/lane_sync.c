@@ -102,7 +102,7 @@ int gb_lane_reap(struct gb_lane *lane, int timeout_ms)
 static void rescue_in_background(struct gb_lane *lane)
 {
     if (lane->rescues == NULL) {
-        lane->rescue_backoff = (struct gb_backoff){0};
+        lane->rescue_backoff = (struct gb_backoff){};
         return;
     }
     int64_t now_ms = gb_device_now_ms(lane->store);

@@ -186,7 +186,7 @@ static void forget_streams(struct goblin *store, const struct gb_ordered_streams
     (void)gb_order_lock(store, false);
     for (unsigned i = 0; i < GB_ORDERED_STREAMS; i++) {
         if (ring[i].batch == done->ring[i].batch) {
-            ring[i] = (struct gb_ordered_stream){0};
+            ring[i] = (struct gb_ordered_stream){};
         }
     }
     gb_order_unlock(store);

@@ -15,7 +15,7 @@
 
 #define ENTRIES_PER_CHANGE 2u /* most entries per change: its own and an overflow mark */
 
-_Static_assert(GB_LANES_MAX <= GB_PENDING_OVERFLOW_MARKS, "every lane has a mark");
+static_assert(GB_LANES_MAX <= GB_PENDING_OVERFLOW_MARKS, "every lane has a mark");
 
 /* ---- deferred entries ---------------------------------------------------------------------- */
 

@@ -4,8 +4,6 @@
 #ifndef GB_ENGINE_REFRESH_H
 #define GB_ENGINE_REFRESH_H
 
-#include <stdbool.h>
-
 #include "engine/format/format.h"
 #include "engine/index/item.h"
 

@@ -30,8 +30,8 @@
 /* A lane fills one block while another is written. It uses more only while the drive is behind. */
 #define BLOCKS_IN_USE   2u
 
-_Static_assert(GB_SHADOWS_MAX > GB_LANES_MAX * GB_LANE_BLOCKS_MAX,
-               "each block has an entry, and one is left");
+static_assert(GB_SHADOWS_MAX > GB_LANES_MAX * GB_LANE_BLOCKS_MAX,
+              "each block has an entry, and one is left");
 
 /* Returns the size at which a write block is *cut*, that is, submitted to the drive although it may
  * not be full. This limits the dirty pages of the file. For example, if they may take 4 MiB and

@@ -15,7 +15,6 @@
 #define GB_ENGINE_AHEAD_H
 
 #include <limits.h>
-#include <stdbool.h>
 
 #include <goblin/reader.h>
 

@@ -512,7 +512,7 @@ static int run_blocking(struct goblin_reader *reader, struct goblin_request *req
         /* The ring cannot be waited for, so the get keeps the memory and the caller has none. */
         get->abandoned = load->data;
         get->load = NULL;
-        *load = (struct goblin_buffer){0};
+        *load = (struct goblin_buffer){};
     }
     return rc < 0 ? rc : result;
 }
@@ -555,7 +555,7 @@ void goblin_buffer_free(struct goblin_buffer *buffer)
 {
     if (buffer != NULL) {
         free(buffer->data);
-        *buffer = (struct goblin_buffer){0};
+        *buffer = (struct goblin_buffer){};
     }
 }
 

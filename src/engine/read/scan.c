@@ -184,7 +184,7 @@ struct info_scan {
 static void prefetch_keys(const struct gb_index *index, const struct gb_keybatch *batch,
                           uint32_t first)
 {
-    uint64_t hashes[GB_INDEX_PREFETCH_MAX] = {0};
+    uint64_t hashes[GB_INDEX_PREFETCH_MAX] = {};
     uint32_t count = (uint32_t)gb_min(batch->count - first, GB_INDEX_PREFETCH_MAX);
     for (uint32_t i = 0; i < count; i++) {
         struct goblin_slice key = gb_keybatch_key(batch, first + i);

@@ -16,7 +16,6 @@
 #ifndef GB_ENGINE_SHARED_READ_H
 #define GB_ENGINE_SHARED_READ_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "engine/disk/segment.h"

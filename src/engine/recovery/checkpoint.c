@@ -262,7 +262,7 @@ static int write_file(struct checkpoint_output *output, bool clean, bool heads)
     }
     write_segments(output);
     output->kind = GB_CHUNK_OBJECTS;
-    struct gb_catalog_cursor cursor = {0};
+    struct gb_catalog_cursor cursor = {};
     for (bool more = true; more && output->error == 0;) {
         more = gb_catalog_step(store, &cursor, add_item, output);
         /* Write only between steps, when no bucket is locked. */

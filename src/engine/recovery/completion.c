@@ -97,7 +97,7 @@ static int load_shadows(struct goblin *store, const struct gb_drive *drive)
     if (rc < 0) {
         return rc == -ENOENT ? 0 : rc;
     }
-    unsigned char table[GB_BLOCK] = {0};
+    unsigned char table[GB_BLOCK] = {};
     int64_t n = read_source(&source, table, sizeof(table), 0);
     rc = n < 0 ? (int)n : 0;
     for (int64_t at = 0; rc == 0 && at + GB_SHADOW_ENTRY <= n; at += GB_SHADOW_ENTRY) {

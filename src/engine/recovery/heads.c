@@ -176,7 +176,7 @@ static int dump_all(struct dump *dump)
     dump->position = GB_BLOCK;
     for (unsigned i = 0; rc == 0 && i < 2; i++) {
         dump->hot = i == 0;
-        struct gb_catalog_cursor cursor = {0};
+        struct gb_catalog_cursor cursor = {};
         while (gb_catalog_step(dump->store, &cursor, dump_item, dump) && dump->error == 0) {
         }
         rc = dump->error;

@@ -161,7 +161,7 @@ static int record_evictions(struct goblin *store)
         rc = gb_dropped_keys_collect(store, sequence, GB_DROPPED_MOVE_STALE, NULL, NULL);
         atomic_store(&store->log_has_unindexed, had_unindexed);
     }
-    store->budget.overflow.evicted = (struct gb_cutoff){{0}};
+    store->budget.overflow.evicted = (struct gb_cutoff){};
     return rc < 0 ? rc : 0;
 }
 

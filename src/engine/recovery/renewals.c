@@ -201,7 +201,7 @@ void gb_renewals_finish(struct goblin *store)
 {
     if (may_have_expired(store)) {
         struct last_walk walk = {store, gb_store_expiry_now_ms(store)};
-        struct gb_catalog_cursor cursor = {0};
+        struct gb_catalog_cursor cursor = {};
         while (gb_catalog_step_expired(store, &cursor, walk.now_ms, drop_if_expired, &walk)) {
         }
     }

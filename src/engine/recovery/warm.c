@@ -366,7 +366,7 @@ static int wait_for_all_gets(struct warming *warming)
 /* Scans the whole index once, and warms the objects in the pass's range one batch at a time. */
 static int run_pass(struct warming *warming)
 {
-    struct gb_catalog_cursor cursor = {0};
+    struct gb_catalog_cursor cursor = {};
     bool more = true;
     int rc = 0;
     do {

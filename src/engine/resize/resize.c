@@ -203,7 +203,7 @@ static uint64_t available_bytes(const struct resize_job *job, bool consumes)
 {
     const struct gb_plan *plan = &job->plan;
     const struct gb_segments *old = &job->copy.from->segments;
-    uint64_t ids[GB_PLAN_DIRS_MAX] = {0};
+    uint64_t ids[GB_PLAN_DIRS_MAX] = {};
     uint64_t available = 0;
     for (unsigned i = 0; i < plan->count; i++) {
         (void)plan->io->ops->space_id(plan->io, plan->dirs[i].path, &ids[i]);

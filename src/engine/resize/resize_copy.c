@@ -322,7 +322,7 @@ static void find_unlisted(void *arg, struct gb_locked *locked, struct gb_item *i
 static int copy_unlisted(struct copying *copying)
 {
     struct resize_unlisted unlisted = {.slot = copying->segment->slot};
-    struct gb_catalog_cursor cursor = {0};
+    struct gb_catalog_cursor cursor = {};
     bool more = true;
     int rc = 0;
     while (rc == 0 && more) {

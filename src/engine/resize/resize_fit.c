@@ -90,12 +90,12 @@ struct gb_resize_estimate gb_resize_estimate_space(struct goblin *store, enum go
 static struct gb_cutoff_rank rank_in_cache(const struct goblin *store, const struct gb_item *item)
 {
     if (gb_store_expired(store, gb_item_expiry(item))) {
-        return (struct gb_cutoff_rank){0}; /* the estimate has left it out already */
+        return (struct gb_cutoff_rank){}; /* the estimate has left it out already */
     }
     struct goblin_info info;
     gb_item_describe(item, &info);
     if (gb_parts_is_part(gb_item_key_slice(item), info.marks, info.flags)) {
-        return (struct gb_cutoff_rank){0}; /* see add_parts */
+        return (struct gb_cutoff_rank){}; /* see add_parts */
     }
     return (struct gb_cutoff_rank){
         .weight = max_disk_bytes(gb_item_key_len(item), gb_item_size(item)),
@@ -105,7 +105,7 @@ static struct gb_cutoff_rank rank_in_cache(const struct goblin *store, const str
 static struct gb_cutoff_rank rank_in_volatile(const struct goblin *store,
                                               const struct gb_item *item)
 {
-    return gb_item_expiry(item) != 0 ? rank_in_cache(store, item) : (struct gb_cutoff_rank){0};
+    return gb_item_expiry(item) != 0 ? rank_in_cache(store, item) : (struct gb_cutoff_rank){};
 }
 
 static gb_cutoff_rank_fn rank_for(const struct goblin *to)
@@ -129,7 +129,7 @@ static int add_part(void *arg, struct goblin_slice key, const struct goblin_info
     const struct goblin_slice name = gb_parts_owner(key, buffer);
     struct gb_lookup lookup;
     const struct gb_item *owner = gb_catalog_lock(weighing->store, name.data, name.len, &lookup);
-    struct gb_cutoff_rank rank = {0};
+    struct gb_cutoff_rank rank = {};
     if (owner != NULL) {
         rank = weighing->rank(weighing->store, owner);
     }

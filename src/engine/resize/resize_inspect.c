@@ -34,7 +34,7 @@ static int count_other_file(void *arg, const char *name)
 static int read_superblock(struct gb_io *io, const char *dir, struct gb_identity *identity)
 {
     char path[PATH_MAX];
-    unsigned char blocks[2][GB_BLOCK] = {{0}};
+    unsigned char blocks[2][GB_BLOCK] = {};
     struct gb_file *file = NULL;
     int64_t rc = gb_resize_path(path, dir, "GOBLIN");
     if (rc >= 0) {

@@ -2,7 +2,6 @@
 #ifndef GB_ENGINE_BACKOFF_H
 #define GB_ENGINE_BACKOFF_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define GB_BACKOFF_FIRST_MS INT64_C(100)

@@ -8,7 +8,6 @@
 #define GB_ENGINE_ERROR_KINDS_H
 
 #include <errno.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include <goblin/error.h>

@@ -2,7 +2,7 @@
 #include "engine/util/steps.h"
 
 #if GB_DEV_ASSERTS
-static _Thread_local struct gb_steps totals;
+static thread_local struct gb_steps totals;
 #endif
 
 void gb_steps_add(uint64_t steps, uint64_t moved_bytes)
@@ -21,7 +21,7 @@ struct gb_steps gb_steps_get(void)
 #if GB_DEV_ASSERTS
     return totals;
 #else
-    return (struct gb_steps){0};
+    return (struct gb_steps){};
 #endif
 }
 

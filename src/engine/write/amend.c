@@ -365,7 +365,7 @@ static int result_without_space(struct goblin *store, struct goblin_slice key,
                                 const struct amend_change *change)
 {
     struct gb_lookup lookup;
-    struct goblin_info info = {0};
+    struct goblin_info info = {};
     const struct gb_item *item = gb_catalog_lock(store, key.data, key.len, &lookup);
     int result = GOBLIN_MISS;
     if (item != NULL) {

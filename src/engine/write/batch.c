@@ -173,7 +173,7 @@ static bool is_short(const struct gb_batch *batch)
 /* Returns whether, in store mode, the batch adds neither objects nor bytes in total. */
 static bool may_use_reserve(const struct gb_batch *batch)
 {
-    struct gb_growth growth = {0};
+    struct gb_growth growth = {};
     for (uint32_t i = 0; i < batch->count; i++) {
         gb_growth_add(&growth, batch->store, batch->members[i].change->key,
                       &batch->members[i].record);

@@ -91,7 +91,7 @@ int goblin_clear(struct goblin *store)
     if (store->options.read_only) {
         return -EROFS;
     }
-    uint64_t serials[GB_LANES_MAX] = {0};
+    uint64_t serials[GB_LANES_MAX] = {};
     uint64_t earlier = atomic_load(&store->sequence);
     prepare_lanes(store);
     /* While all lanes are locked, no object can be published between the CLEAR records and

@@ -34,7 +34,7 @@ void gb_growth_add(struct gb_growth *growth, struct goblin *store, struct goblin
 {
     struct gb_lookup lookup;
     const struct gb_item *old = gb_catalog_lock(store, key.data, key.len, &lookup);
-    struct goblin_info info = {0};
+    struct goblin_info info = {};
     if (old != NULL) {
         gb_item_describe(old, &info);
         growth->objects--;
@@ -58,7 +58,7 @@ bool gb_growth_may_use_reserve(const struct gb_growth *growth, const struct gobl
 
 bool gb_growth_put_may_use_reserve(struct goblin *store, struct goblin_slice key, uint64_t size)
 {
-    struct gb_growth growth = {0};
+    struct gb_growth growth = {};
     gb_growth_add(&growth, store, key, &(struct gb_record){.type = GB_RECORD_PUT, .size = size});
     return gb_growth_may_use_reserve(&growth, store);
 }
@@ -68,7 +68,7 @@ bool gb_growth_put_may_use_reserve(struct goblin *store, struct goblin_slice key
  * may use more of the reserve than GB_PRIORITY_SHRINK. */
 static bool raise_priority(struct goblin *store, struct gb_append *append)
 {
-    struct gb_growth growth = {0};
+    struct gb_growth growth = {};
     if (append->record.type == GB_RECORD_PUT) {
         const struct goblin_slice key = {append->key, append->record.key_len};
         gb_growth_add(&growth, store, key, &append->record);

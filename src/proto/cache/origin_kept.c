@@ -40,7 +40,7 @@ static void put_caching_entries(const struct gb_origin_head *head,
                                 struct gb_http_meta_writer *writer)
 {
     const struct gb_cache_control *control = &head->cache.control;
-    unsigned char bytes[ORIGIN_BYTES] = {0};
+    unsigned char bytes[ORIGIN_BYTES] = {};
     gb_store_le64(bytes, (uint64_t)gb_origin_head_kept_s(head));
     gb_store_le64(bytes + 8, (uint64_t)gb_cache_control_lifetime(&head->cache));
     gb_http_meta_entry(writer, GB_HTTP_META_ORIGIN,

@@ -67,7 +67,7 @@ static struct path_byte next_byte(struct gb_http_text *rest)
 /* Returns whether decoding the path leaves an escape, as it does with %25%32%65. */
 static bool hides_escape(struct gb_http_text path)
 {
-    char last[3] = {0};
+    char last[3] = {};
     char decoded;
     while (path.len > 0) {
         memmove(last, last + 1, 2);

@@ -151,7 +151,7 @@ static void parse_rfc850_date(struct date_cursor *cursor, int64_t now_s, struct 
     parse_time_of_day(cursor, date);
     expect(cursor, " GMT");
 
-    struct date now = {0};
+    struct date now = {};
     date_from_days(now_s / DAY_S, &now);
     date->year = now.year - now.year % 100 + year_of_century;
     if (date->year > now.year + 50) {
@@ -194,7 +194,7 @@ static bool skip_long_day_name(struct date_cursor *cursor)
 int gb_http_date_parse(struct gb_http_text text, int64_t now_s, int64_t *out_s)
 {
     struct date_cursor cursor = {.rest = text};
-    struct date date = {0};
+    struct date date = {};
     /* The weekday and the character after it identify the form. */
     if (skip_long_day_name(&cursor)) {
         parse_rfc850_date(&cursor, now_s, &date);
@@ -245,7 +245,7 @@ const char *gb_http_date_write(int64_t time_s, char out[GB_HTTP_DATE_LEN + 1])
     }
     int64_t days = (time_s >= 0 ? time_s : time_s - DAY_S + 1) / DAY_S;
     int second = (int)(time_s - days * DAY_S);
-    struct date date = {0};
+    struct date date = {};
     date_from_days(days, &date);
 
     /* 1970-01-01 was a Thursday, index 4. Adding 11 also makes a negative remainder positive. */

@@ -145,7 +145,7 @@ static bool is_stored_by_name(struct gb_http_text name, struct gb_http_meta_name
 bool gb_http_meta_field(struct gb_http_meta_writer *writer, struct gb_http_text name,
                         struct gb_http_text value)
 {
-    return gb_http_meta_field_with(writer, name, value, (struct gb_http_meta_names){0});
+    return gb_http_meta_field_with(writer, name, value, (struct gb_http_meta_names){});
 }
 
 bool gb_http_meta_field_with(struct gb_http_meta_writer *writer, struct gb_http_text name,
@@ -230,7 +230,7 @@ static bool decode_entry(struct gb_http_meta_entry *entry, struct gb_http_text b
 
 bool gb_http_meta_next(struct gb_http_text *rest, struct gb_http_meta_entry *entry)
 {
-    return gb_http_meta_next_with(rest, entry, (struct gb_http_meta_names){0});
+    return gb_http_meta_next_with(rest, entry, (struct gb_http_meta_names){});
 }
 
 bool gb_http_meta_next_with(struct gb_http_text *rest, struct gb_http_meta_entry *entry,

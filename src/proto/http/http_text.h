@@ -10,7 +10,6 @@
 #ifndef GB_PROTO_HTTP_TEXT_H
 #define GB_PROTO_HTTP_TEXT_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <string.h>

@@ -7,7 +7,6 @@
 #ifndef GB_PROTO_KV_MEMBER_H
 #define GB_PROTO_KV_MEMBER_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define GB_KV_MEMBERS_MAX 9u

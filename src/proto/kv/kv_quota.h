@@ -11,7 +11,6 @@
 #ifndef GB_PROTO_KV_QUOTA_H
 #define GB_PROTO_KV_QUOTA_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* The cluster also stores its responses, to recognize a repeated request. These and the users'

@@ -2,6 +2,7 @@
 #include "proto/memcache/mc.h"
 
 #include <errno.h>
+#include <stdckdint.h>
 #include <string.h>
 
 /* A larger expiry time is a Unix time rather than a duration. */
@@ -41,8 +42,8 @@ static int parse_decimal(struct gb_mc_text text, bool *negative, uint64_t *magni
     uint64_t value = 0;
     bool fits = true;
     for (; i < text.len && text.data[i] >= '0' && text.data[i] <= '9'; i++) {
-        fits = fits && !__builtin_mul_overflow(value, 10, &value) &&
-               !__builtin_add_overflow(value, (unsigned)(text.data[i] - '0'), &value);
+        fits = fits && !ckd_mul(&value, value, 10) &&
+               !ckd_add(&value, value, (unsigned)(text.data[i] - '0'));
     }
     if (i == first || (i < text.len && !is_space(text.data[i]) && text.data[i] != '\0')) {
         return -EINVAL;

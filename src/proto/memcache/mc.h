@@ -13,7 +13,6 @@
 #ifndef GB_PROTO_MC_H
 #define GB_PROTO_MC_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

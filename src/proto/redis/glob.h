@@ -2,8 +2,6 @@
 #ifndef GB_PROTO_GLOB_H
 #define GB_PROTO_GLOB_H
 
-#include <stdbool.h>
-
 #include <goblin/goblin.h>
 
 /* Subtracts the steps of failed tries from *steps. Once that is negative, the result is void. */

@@ -36,9 +36,9 @@
 #define SIGN        (UINT64_C(1) << 63)
 
 /* After its version, a root has the members of the struct in their order. */
-_Static_assert(sizeof(struct gb_root) ==
-                   sizeof(uint32_t) * (ROOT_WORDS + (GB_LEVELS_TABLES_MAX + 1) * LEVEL_WORDS),
-               "all members have 32 bits");
+static_assert(sizeof(struct gb_root) ==
+                  sizeof(uint32_t) * (ROOT_WORDS + (GB_LEVELS_TABLES_MAX + 1) * LEVEL_WORDS),
+              "all members have 32 bits");
 
 uint32_t gb_root_header_size(uint32_t tables)
 {
@@ -187,12 +187,12 @@ uint32_t gb_level_decode_head(struct gb_level_entry *out, enum gb_order order,
 }
 
 /* Flattened, so that the decoded head stays in registers. */
-__attribute__((flatten)) void gb_level_skip(struct gb_level_skipped *skipped, enum gb_order order,
-                                            struct goblin_slice encoded, uint64_t key)
+[[gnu::flatten]] void gb_level_skip(struct gb_level_skipped *skipped, enum gb_order order,
+                                    struct goblin_slice encoded, uint64_t key)
 {
     struct gb_level_skipped sum = *skipped;
     for (;;) {
-        struct gb_level_entry entry = {0};
+        struct gb_level_entry entry = {};
         const uint32_t head = gb_level_decode_head(&entry, order, encoded);
         const size_t size = head + entry.name.len + entry.value.len;
         if (head == 0 || entry.key >= key || size > encoded.len) {

@@ -16,7 +16,6 @@
 #ifndef GB_PROTO_LEVELS_H
 #define GB_PROTO_LEVELS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include <goblin/goblin.h>

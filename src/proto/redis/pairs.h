@@ -8,7 +8,6 @@
 #ifndef GB_PROTO_PAIRS_H
 #define GB_PROTO_PAIRS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include <goblin/goblin.h>

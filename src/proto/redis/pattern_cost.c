@@ -153,7 +153,7 @@ static int64_t try_special(struct trial *trial, const unsigned char **pattern, i
         *pattern += 2;
         return try_balance(trial, rest, at);
     }
-    struct byte_class class = {0};
+    struct byte_class class = {};
     if (letter == 'f' && rest[0] == '[' && (class = read_class(trial, rest)).len > 0) {
         *pattern += class.len;
         bool is_frontier = !class_has(trial, class, at > 0 ? trial->subject[at - 1] : 0) &&

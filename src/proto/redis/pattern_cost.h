@@ -10,7 +10,6 @@
 #ifndef GB_PROTO_PATTERN_COST_H
 #define GB_PROTO_PATTERN_COST_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include <goblin/goblin.h>

@@ -13,7 +13,7 @@
 #define RESTRICTED_BYTES 16384
 #define USUAL_DIGITS_MAX 9u
 
-_Static_assert(1 + USUAL_DIGITS_MAX + 2 <= GB_RESP_HEADER_MAX, "a usual header is a valid one");
+static_assert(1 + USUAL_DIGITS_MAX + 2 <= GB_RESP_HEADER_MAX, "a usual header is a valid one");
 
 static enum gb_resp_status refuse(struct gb_resp_scan *scan, const char *text)
 {

@@ -9,7 +9,6 @@
 #ifndef GB_PROTO_RESP_H
 #define GB_PROTO_RESP_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include <goblin/goblin.h>

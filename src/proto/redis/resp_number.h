@@ -2,7 +2,6 @@
 #ifndef GB_PROTO_RESP_NUMBER_H
 #define GB_PROTO_RESP_NUMBER_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include <goblin/goblin.h>

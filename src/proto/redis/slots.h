@@ -12,7 +12,6 @@
 #ifndef GB_PROTO_SLOTS_H
 #define GB_PROTO_SLOTS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include <goblin/goblin.h>

@@ -542,7 +542,7 @@ static void run_attempts(struct gb_edit_work *work)
         work->found = false;
         work->is_first_read = true;
         work->meta_len = 0;
-        work->info = (struct goblin_info){0};
+        work->info = (struct goblin_info){};
         free_buffer(work);
         work->after_reserve = read_object;
         reserve_buffer(work, (size_t)work->edit->value_bytes);

@@ -432,7 +432,7 @@ static void move_to_spool(struct gb_stream *stream)
     struct gb_local *local = local_of(stream);
     const uint64_t size = stream->writer_bytes + stream->spooled.len;
     unsigned char bytes[COPY_BYTES];
-    struct gb_spooled whole = {0};
+    struct gb_spooled whole = {};
     while (whole.len < size) {
         const size_t len = (size_t)gb_min(sizeof(bytes), size - whole.len);
         if (read_back(stream, whole.len, bytes, len) < 0 ||

@@ -132,7 +132,7 @@ static void free_buffer(struct gb_spool_queue *queue, struct buffer *buffer)
         free(buffer->bytes);
         gb_loop_give_bytes(queue->loop, buffer->capacity);
     }
-    *buffer = (struct buffer){0};
+    *buffer = (struct buffer){};
 }
 
 /* ---- creation ------------------------------------------------------------------------------- */
@@ -143,7 +143,7 @@ struct gb_spool_queue *gb_spool_queue_create(struct gb_loop *loop, uint64_t max_
 {
     const size_t size = sizeof(struct gb_spool_queue);
     const bool is_reserved = reserved_bytes > size;
-    struct buffer memory = {0};
+    struct buffer memory = {};
     if (is_reserved) {
         memory.bytes = malloc(size);
     } else {
@@ -269,12 +269,12 @@ static struct buffer *first_buffer(struct gb_spool_queue *queue)
 struct goblin_slice gb_spool_queue_peek(struct gb_spool_queue *queue, size_t read_bytes)
 {
     if (queue->is_busy || queue->len == 0 || queue->error < 0) {
-        return (struct goblin_slice){0};
+        return (struct goblin_slice){};
     }
     const struct buffer *first = first_buffer(queue);
     if (first->bytes == NULL) {
         queue->read_bytes = read_bytes;
-        return (struct goblin_slice){0};
+        return (struct goblin_slice){};
     }
     return (struct goblin_slice){first->bytes + first->start, buffer_len(first)};
 }
@@ -393,7 +393,7 @@ void gb_spool_queue_run(struct gb_spool_queue *queue, enum gb_spool_queue_writes
     const bool is_refused = queue->writing.bytes != NULL;
     if (writes == GB_SPOOL_QUEUE_WRITE_ALL && !is_refused) {
         queue->writing = queue->filling;
-        queue->filling = (struct buffer){0};
+        queue->filling = (struct buffer){};
     }
     queue->job_writes = queue->writing.bytes != NULL && (!is_refused || queue->job_reads);
     if (queue->job_reads || queue->job_writes) {

@@ -159,7 +159,7 @@ struct goblin_slice gb_spoolbuf_next(const struct gb_spoolbuf_reader *reader)
     uint64_t used = reader->offset - reader->window_offset;
     return used < reader->window_len
                ? (struct goblin_slice){reader->window + used, reader->window_len - used}
-               : (struct goblin_slice){0};
+               : (struct goblin_slice){};
 }
 
 static void free_window(struct gb_spoolbuf_reader *reader)

@@ -29,7 +29,6 @@
 #ifndef GB_SERVER_CONN_H
 #define GB_SERVER_CONN_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/uio.h>

@@ -5,7 +5,6 @@
 #ifndef GB_SERVER_CONN_PIECES_H
 #define GB_SERVER_CONN_PIECES_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -402,7 +402,7 @@ static void complete_send(struct gb_send *send)
 static void complete_without_body(struct gb_send *send, int result)
 {
     send->head_called = true;
-    (void)send->params.on_head(send, result, NULL, (struct goblin_slice){0});
+    (void)send->params.on_head(send, result, NULL, (struct goblin_slice){});
     if (!send->conn->closed) {
         complete_send(send);
     }

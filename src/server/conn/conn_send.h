@@ -11,7 +11,6 @@
 #ifndef GB_SERVER_CONN_SEND_H
 #define GB_SERVER_CONN_SEND_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -181,7 +181,7 @@ void gb_passwords_reload(struct gb_passwords **table, const char *path, struct g
                          enum gb_passwords_occasion occasion)
 {
     struct gb_passwords *auth = NULL;
-    struct goblin_error error = {{0}};
+    struct goblin_error error = {};
     if (*table == NULL) {
         return;
     }

@@ -10,7 +10,6 @@
 #ifndef GB_SERVER_SEND_RING_H
 #define GB_SERVER_SEND_RING_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #define GB_SEND_RING_WRITES_MAX 32u

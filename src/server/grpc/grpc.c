@@ -139,7 +139,7 @@ static void reload(struct gb_loop *loop, void *state)
     struct gb_grpc_loop *loop_state = state;
     struct gb_tokens *tokens = NULL;
     struct gb_tls *tls = NULL;
-    struct goblin_error error = {{0}};
+    struct goblin_error error = {};
     if (gb_tokens_load(&tokens, loop_state->options->tokens_file, &error) < 0) {
         log_reload_failure(loop, "tokens kept as they were", &error);
     } else {

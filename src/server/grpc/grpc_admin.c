@@ -198,5 +198,5 @@ const struct gb_grpc_method gb_grpc_admin_methods[] = {
      &grpc__health__v1__health_check_request__descriptor, check_health, false},
     {"/grpc.health.v1.Health/Watch", GB_ROLE_NONE, GB_METRICS_OP_other,
      &grpc__health__v1__health_check_request__descriptor, watch_health, false},
-    {0},
+    {},
 };

@@ -8,6 +8,7 @@
 #include "server/grpc/grpc_heap.h"
 
 #include <malloc.h>
+#include <stdckdint.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
@@ -71,7 +72,7 @@ static void *allocate_zeroed(size_t count, size_t item_bytes, void *arg)
 {
     size_t bytes = 0;
     void *memory = NULL;
-    if (!__builtin_mul_overflow(count, item_bytes, &bytes)) {
+    if (!ckd_mul(&bytes, count, item_bytes)) {
         memory = allocate(bytes, arg);
     }
     if (memory != NULL) {

@@ -235,7 +235,7 @@ static void handle_connect(struct gb_grpc_call *call, const void *arg, struct gb
 {
     (void)arena;
     const Goblin__Proto__Connect__Request *message = arg;
-    submit_request(call, CONNECT, message->header, &(struct gb_kv_request){0}, NULL);
+    submit_request(call, CONNECT, message->header, &(struct gb_kv_request){}, NULL);
 }
 
 static void handle_put(struct gb_grpc_call *call, const void *arg, struct gb_rpc_arena *arena)
@@ -403,5 +403,5 @@ const struct gb_grpc_method gb_grpc_kv_methods[] = {
      &goblin__proto__generate_kv__request__descriptor, handle_generate, false},
     {"/goblin.proto.KVStore/Connect", GB_ROLE_READ, GB_METRICS_OP_other,
      &goblin__proto__connect__request__descriptor, handle_connect, false},
-    {0},
+    {},
 };

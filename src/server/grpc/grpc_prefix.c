@@ -376,5 +376,5 @@ static void handle_watch(struct gb_grpc_call *call, const void *arg, struct gb_r
 const struct gb_grpc_method gb_grpc_prefix_methods[] = {
     {"/goblin.v1.Coordination/WatchPrefix", GB_ROLE_READ, GB_METRICS_OP_other,
      &goblin__v1__watch_prefix_request__descriptor, handle_watch, false},
-    {0},
+    {},
 };

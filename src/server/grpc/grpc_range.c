@@ -183,5 +183,5 @@ const struct gb_grpc_method gb_grpc_range_methods[] = {
      &goblin__v1__range_request__descriptor, handle_range, false},
     {"/goblin.v1.Coordination/Renew", GB_ROLE_WRITE, GB_METRICS_OP_other,
      &goblin__v1__renew_request__descriptor, handle_renew, false},
-    {0},
+    {},
 };

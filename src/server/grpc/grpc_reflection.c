@@ -226,5 +226,5 @@ const struct gb_grpc_method gb_grpc_reflection_methods[] = {
     {"/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo", GB_ROLE_READ,
      GB_METRICS_OP_other, &grpc__reflection__v1__server_reflection_request__descriptor,
      handle_reflection, true},
-    {0},
+    {},
 };

@@ -357,5 +357,5 @@ static void handle_router(struct gb_grpc_call *call, const void *request,
 const struct gb_grpc_method gb_grpc_route_methods[] = {
     {"/goblin.proto.KVManager/Router", GB_ROLE_READ, GB_METRICS_OP_other,
      &goblin__proto__router__request__descriptor, handle_router, false},
-    {0},
+    {},
 };

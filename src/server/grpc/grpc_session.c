@@ -150,7 +150,7 @@ static int on_begin_headers(nghttp2_session *h2, const nghttp2_frame *frame, voi
     struct gb_grpc_call *call = session->call_count < 2 * GB_GRPC_STREAMS_MAX
                                     ? gb_grpc_call_create(session, frame->hd.stream_id)
                                     : NULL;
-    session->headers = (struct gb_grpc_headers){0};
+    session->headers = (struct gb_grpc_headers){};
     int rc;
     if (call != NULL) {
         rc = nghttp2_session_set_stream_user_data(h2, frame->hd.stream_id, call);

@@ -141,7 +141,7 @@ const char *gb_grpc_to_condition(struct gb_kv_condition *condition,
                                  const Goblin__Proto__Precondition *message,
                                  struct gb_rpc_arena *arena)
 {
-    *condition = (struct gb_kv_condition){0};
+    *condition = (struct gb_kv_condition){};
     switch (message->kind_case) {
     case GOBLIN__PROTO__PRECONDITION__KIND_EXIST_COND:
         condition->kind = message->existcond->shouldexist ? GB_KV_IF_PRESENT : GB_KV_IF_ABSENT;

@@ -333,5 +333,5 @@ static void handle_watch(struct gb_grpc_call *call, const void *arg, struct gb_r
 const struct gb_grpc_method gb_grpc_watch_methods[] = {
     {"/goblin.proto.KVStore/Watch", GB_ROLE_READ, GB_METRICS_OP_other,
      &goblin__proto__watch__request__descriptor, handle_watch, true},
-    {0},
+    {},
 };

@@ -268,7 +268,7 @@ void gb_buffer_limit_offloaded(struct gb_buffer_limit *socket)
 
 static uint32_t read_memory_info(const struct gb_buffer_limit *socket, unsigned which)
 {
-    uint32_t memory[SK_MEMINFO_VARS] = {0};
+    uint32_t memory[SK_MEMINFO_VARS] = {};
     (void)getsockopt(socket->fd, SOL_SOCKET, SO_MEMINFO, memory, &(socklen_t){sizeof(memory)});
     return memory[which];
 }
@@ -314,7 +314,7 @@ static void on_review(struct gb_deadline *deadline)
     const bool has_excess =
         gb_socket_allocation_bytes(wanted) < gb_socket_allocation_bytes(in->allocation);
     const bool may_change = has_excess || in->former_bits != 0;
-    const struct gb_tcp_state tcp = may_change ? get_state(socket) : (struct gb_tcp_state){0};
+    const struct gb_tcp_state tcp = may_change ? get_state(socket) : (struct gb_tcp_state){};
     const bool has_unread = may_change && count_unread(socket) > 0;
     if (has_unread && tcp.unsent_bytes > 0 && read_memory_info(socket, SK_MEMINFO_DROPS) > 0) {
         /* The peer has overrun the buffer while output waits: restore the former size. */
@@ -368,6 +368,6 @@ void gb_buffer_limit_end_input(struct gb_buffer_limit *socket)
     gb_wheel_drop(&socket->loop->wheel, &socket->in.review);
     gb_buffer_limit_set_relayed(socket, false);
     if (gb_socket_allocation_bytes(socket->in.allocation) > 0) {
-        gb_buffer_limit_allocate(socket, GB_SOCKET_IN, (struct gb_socket_allocation){0}, 0);
+        gb_buffer_limit_allocate(socket, GB_SOCKET_IN, (struct gb_socket_allocation){}, 0);
     }
 }

@@ -114,12 +114,12 @@ static void on_review(struct gb_deadline *deadline)
     struct gb_buffer_limit *socket = GB_CONTAINER_OF(deadline, struct gb_buffer_limit, out.review);
     struct gb_buffer_limit_out *out = &socket->out;
     struct gb_socket_budget *budget = &socket->loop->limits->sockets;
-    resize_allocation(socket, (struct gb_socket_allocation){0}, measure_queue(socket));
+    resize_allocation(socket, (struct gb_socket_allocation){}, measure_queue(socket));
     if (out->allocation.moving_bytes > 0 && is_peer_lost(socket)) {
         out->is_lost = true;
         atomic_fetch_add(&budget->lost_bytes, out->allocation.moving_bytes);
         if (gb_socket_budget_has_lost_much(budget) && reset_connection(socket)) {
-            resize_allocation(socket, (struct gb_socket_allocation){0}, 0);
+            resize_allocation(socket, (struct gb_socket_allocation){}, 0);
         }
     }
     out->recent_bytes = delivered_since_review(out);
@@ -307,6 +307,6 @@ void gb_buffer_limit_end_output(struct gb_buffer_limit *socket)
 {
     gb_wheel_drop(&socket->loop->wheel, &socket->out.review);
     if (gb_socket_allocation_bytes(socket->out.allocation) > 0) {
-        resize_allocation(socket, (struct gb_socket_allocation){0}, 0);
+        resize_allocation(socket, (struct gb_socket_allocation){}, 0);
     }
 }

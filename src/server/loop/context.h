@@ -10,7 +10,6 @@
 #define GB_SERVER_CONTEXT_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include <goblin/goblin.h>

@@ -58,7 +58,7 @@ const char *gb_listen_unix_path(const char *address)
 
 static int parse_address(struct parsed *out, const char *address, struct goblin_error *error)
 {
-    *out = (struct parsed){0};
+    *out = (struct parsed){};
     const char *path = gb_listen_unix_path(address);
     if (path != NULL) {
         out->is_unix = true;
@@ -303,7 +303,7 @@ static int copy_distinct(struct sockaddr_storage *out, const struct addrinfo *li
         if (count == GB_LISTEN_PLACES_MAX) {
             return -EINVAL;
         }
-        out[count] = (struct sockaddr_storage){0};
+        out[count] = (struct sockaddr_storage){};
         memcpy(&out[count++], at->ai_addr, at->ai_addrlen);
     }
     return (int)count;
@@ -341,7 +341,7 @@ int gb_listen_resolve(struct sockaddr_storage out[GB_LISTEN_PLACES_MAX], const c
 static int open_tcp(struct gb_listen_place *places, const char *address,
                     const struct gb_listen_options *options, struct goblin_error *error)
 {
-    struct sockaddr_storage resolved[GB_LISTEN_PLACES_MAX] = {{0}};
+    struct sockaddr_storage resolved[GB_LISTEN_PLACES_MAX] = {};
     int found = gb_listen_resolve(resolved, address, error);
     if (found < 0) {
         return found;
@@ -350,7 +350,7 @@ static int open_tcp(struct gb_listen_place *places, const char *address,
     int unavailable_rc = 0;
     int rc = 0;
     for (int i = 0; i < found; i++) {
-        places[count] = (struct gb_listen_place){0};
+        places[count] = (struct gb_listen_place){};
         rc = open_tcp_place(&places[count], resolved[i], options);
         if (rc == 0) {
             count++;
@@ -469,7 +469,7 @@ void gb_listen_close(struct gb_listen_place *place)
         }
     }
     free(place->fds);
-    *place = (struct gb_listen_place){0};
+    *place = (struct gb_listen_place){};
 }
 
 void gb_listen_remove(const char *address)

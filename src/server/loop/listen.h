@@ -13,7 +13,6 @@
 #ifndef GB_SERVER_LISTEN_H
 #define GB_SERVER_LISTEN_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <sys/socket.h>
 

@@ -49,7 +49,7 @@ struct log_line_buffer {
 
 static const char *const level_names[] = {"error", "warning", "info"};
 
-static _Thread_local bool never_waits;
+static thread_local bool never_waits;
 
 /* ---- lines --------------------------------------------------------------------------------- */
 

@@ -15,7 +15,6 @@
 #ifndef GB_SERVER_LOG_H
 #define GB_SERVER_LOG_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

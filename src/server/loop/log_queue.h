@@ -8,7 +8,6 @@
 #define GB_SERVER_LOG_QUEUE_H
 
 #include <pthread.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -16,7 +16,6 @@
 #define GB_SERVER_LOOP_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/socket.h>

@@ -10,8 +10,6 @@
 #ifndef GB_SERVER_PROTOCOL_H
 #define GB_SERVER_PROTOCOL_H
 
-#include <stdbool.h>
-
 #include <goblin/goblin.h>
 
 #include "server/util/limits.h"

@@ -15,7 +15,6 @@
 #define GB_SERVER_SAVE_MARK_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -174,7 +174,7 @@ enum gb_mc_cluster_action gb_mc_cluster_prepare(struct gb_mc_session *session, c
 
 bool gb_mc_cluster_await_keys(struct gb_mc_session *session)
 {
-    return session->keys_begun && gb_conn_await_sends(session->conn, (struct goblin_slice){0});
+    return session->keys_begun && gb_conn_await_sends(session->conn, (struct goblin_slice){});
 }
 
 /* ---- after a change ------------------------------------------------------------------------ */

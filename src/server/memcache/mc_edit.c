@@ -230,7 +230,7 @@ static enum gb_edit_answer create_number(struct gb_edit *edit, struct gb_mc_sess
         return GB_EDIT_LEAVE;
     }
     session->outcome = OUTCOME_CREATED;
-    session->info = (struct goblin_info){0};
+    session->info = (struct goblin_info){};
     edit->options.expires_ms = gb_mc_session_expiry_at(session, 0, true, 0);
     (void)set_number(session, request->initial, 0);
     return GB_EDIT_STORE;

@@ -190,7 +190,7 @@ static char *write_meta_head(const struct gb_mc_answer *response, const struct g
 static char *write_packet_head(const struct gb_mc_answer *response, const struct goblin_info *info,
                                char *to)
 {
-    struct gb_mc_response packet = {0};
+    struct gb_mc_response packet = {};
     struct gb_mc_text text = {NULL, 0};
     if (gb_mc_has(&response->request, 'k')) {
         packet.key = response->request.key;
@@ -267,7 +267,7 @@ static enum gb_send_answer on_head(struct gb_send *send, int result, const struc
                                    struct goblin_slice meta)
 {
     (void)meta;
-    _Static_assert((int)GB_MC_BINARY_HEAD_MAX <= (int)GB_MC_META_HEAD_MAX, "one room for heads");
+    static_assert((int)GB_MC_BINARY_HEAD_MAX <= (int)GB_MC_META_HEAD_MAX, "one room for heads");
     struct gb_mc_answer *response = response_of(send);
     const struct gb_mc_request *request = &response->request;
     bool is_meta = request->verb == GB_MC_MG;
@@ -579,7 +579,7 @@ static void on_placeholder_created(struct gb_mc_session *session, int result)
 static void create_placeholder(struct gb_mc_session *session)
 {
     struct gb_change *change = gb_mc_session_new_change(session, GB_CHANGE_PUT);
-    session->info = (struct goblin_info){0};
+    session->info = (struct goblin_info){};
     change->options.condition = GOBLIN_IF_ABSENT;
     change->options.expires_ms = gb_mc_session_expiry_at(session, 0, true, 0);
     change->options.marks = GB_MC_TOKEN_SENT;
@@ -641,7 +641,7 @@ void gb_mc_get_meta(struct gb_mc_session *session)
     const struct gb_mc_request *request = &session->event.request;
     int result = gb_backend_stat(session->mc_loop->loop, gb_mc_slice(request->key), &session->info);
     if (result != GOBLIN_OK) {
-        session->info = (struct goblin_info){0};
+        session->info = (struct goblin_info){};
         if (result == GOBLIN_MISS && gb_mc_has(request, 'N')) {
             gb_count_get(session->mc_loop->loop, gb_mc_slice(request->key));
             create_placeholder(session);

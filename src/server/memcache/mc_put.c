@@ -26,7 +26,7 @@ struct gb_mc_upload {
     char key[GB_MC_KEY_MAX];
     char opaque[GB_MC_OPAQUE_MAX];
 };
-_Static_assert(sizeof(struct gb_mc_upload) <= GB_CONN_COMMAND_STATE_BYTES, "fits the reservation");
+static_assert(sizeof(struct gb_mc_upload) <= GB_CONN_COMMAND_STATE_BYTES, "fits the reservation");
 
 /* ---- conditions and responses --------------------------------------------------------------- */
 

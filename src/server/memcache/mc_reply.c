@@ -118,7 +118,7 @@ char *gb_mc_reply_write_read_error(const struct gb_mc_session *session,
                                    const struct gb_mc_request *request, int error,
                                    char to[GB_MC_ERROR_MAX])
 {
-    _Static_assert(GB_MC_BINARY_HEADER + GB_BACKEND_TEXT_MAX <= GB_MC_ERROR_MAX, "the text fits");
+    static_assert(GB_MC_BINARY_HEADER + GB_BACKEND_TEXT_MAX <= GB_MC_ERROR_MAX, "the text fits");
     /* An error that is unrelated to the stored value, such as no quorum, gets the general
      * wording. */
     if (gb_backend_classify_read(error) == GB_READ_FAILURE_OTHER) {

@@ -194,7 +194,7 @@ void gb_mc_session_change(struct gb_mc_session *session, gb_mc_step *step)
     if (session->batch != NULL && gb_mc_batch_change(session)) {
         return;
     }
-    session->purge.cutoff = (struct gb_origin_cutoff){0};
+    session->purge.cutoff = (struct gb_origin_cutoff){};
     int result = start_change(session);
     if (result == GB_PENDING) {
         gb_conn_pause(session->conn);

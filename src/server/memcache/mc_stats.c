@@ -153,7 +153,7 @@ static void take_snapshot(struct gb_mc_session *session, struct snapshot *snapsh
 static void add_process(struct gb_mc_session *session)
 {
     const struct gb_loop *loop = session->mc_loop->loop;
-    struct rusage usage = {0};
+    struct rusage usage = {};
     (void)getrusage(RUSAGE_SELF, &usage);
     add_number(session, "pid", (uint64_t)getpid());
     add_number(session, "uptime", (uint64_t)gb_context_uptime_ms(loop->context) / 1000);

@@ -245,8 +245,8 @@ struct mc_watch_line {
 
 /* Appends formatted text to the line, truncated if it does not fit. LINE_BYTES has space for the
  * longest encoded key. */
-__attribute__((format(printf, 2, 3))) static void add_format(struct mc_watch_line *line,
-                                                             const char *format, ...)
+[[gnu::format(printf, 2, 3)]] static void add_format(struct mc_watch_line *line, const char *format,
+                                                     ...)
 {
     va_list arguments;
     va_start(arguments, format);

@@ -165,7 +165,7 @@ static void reload_files(struct gb_loop *loop, void *state)
 {
     struct gb_mc_loop *mc_loop = state;
     struct gb_tls *tls = NULL;
-    struct goblin_error error = {{0}};
+    struct goblin_error error = {};
     gb_mc_auth_reload(mc_loop, GB_PASSWORDS_AT_SIGNAL);
     if (load_tls(&tls, &mc_loop->memcache->options, &error) < 0) {
         log_reload_error(loop, "certificates kept as they were", &error);

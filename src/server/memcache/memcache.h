@@ -18,7 +18,6 @@
 #define GB_SERVER_MEMCACHE_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include <goblin/goblin.h>

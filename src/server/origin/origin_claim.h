@@ -14,8 +14,6 @@
 #ifndef GB_SERVER_ORIGIN_CLAIM_H
 #define GB_SERVER_ORIGIN_CLAIM_H
 
-#include <stdbool.h>
-
 struct gb_origin_fill;
 
 enum gb_origin_claim {

@@ -83,7 +83,7 @@ void gb_origin_downloads_forget(struct gb_origin *origin, struct goblin_slice ke
     (void)pthread_mutex_lock(&origin->downloads.lock);
     for (size_t i = 0; i < GB_ORIGIN_DOWNLOADS; i++) {
         if (origin->downloads.entries[i].object == object) {
-            origin->downloads.entries[i] = (struct gb_origin_download){0};
+            origin->downloads.entries[i] = (struct gb_origin_download){};
         }
     }
     (void)pthread_mutex_unlock(&origin->downloads.lock);

@@ -47,7 +47,7 @@ void gb_origin_grant_read_marker(struct gb_origin_marker *marker, const struct g
 {
     struct gb_origin_kept kept;
     gb_origin_kept_read(&kept, meta.data, info != NULL ? meta.len : 0, 0);
-    *marker = (struct gb_origin_marker){0};
+    *marker = (struct gb_origin_marker){};
     if (info != NULL && kept.is_vary && kept.variants.len > 0) {
         marker->revision = info->version;
         marker->expires_ms = info->expires_ms;
@@ -62,7 +62,7 @@ void gb_origin_grant_read_marker(struct gb_origin_marker *marker, const struct g
 void gb_origin_grant_clear(struct gb_origin_grant *grant)
 {
     free(grant->meta);
-    *grant = (struct gb_origin_grant){0};
+    *grant = (struct gb_origin_grant){};
 }
 
 /* Converts the headers of a range response to those of the whole object, by hiding Content-Range
@@ -325,7 +325,7 @@ static void encode_grant(struct grant_write *grant_write,
                          const struct gb_origin_grant_update *update)
 {
     const struct gb_origin_grant *grant = update->grant;
-    char entry[ENTRY_BYTES] = {0};
+    char entry[ENTRY_BYTES] = {};
     if (!has_lifetime(&grant->kept, grant_write->loop->wall_ms) ||
         grant->meta_len > sizeof(grant_write->grant) || update->reader.len != READER_BYTES) {
         return;

@@ -26,7 +26,7 @@
 #define ALL_HEADS_MAX_BYTES (512 * GB_KIB)
 
 /* The largest buffer that libcurl has grown for the transfer that this thread is running. */
-static _Thread_local size_t grown_bytes;
+static thread_local size_t grown_bytes;
 
 /* Raises the memory for the fill's headers to `bytes`. Returns false if there is none. */
 static bool cover(struct gb_origin_fill *fill, uint64_t bytes)

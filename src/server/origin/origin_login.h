@@ -30,7 +30,6 @@
 #ifndef GB_SERVER_ORIGIN_LOGIN_H
 #define GB_SERVER_ORIGIN_LOGIN_H
 
-#include <stdbool.h>
 #include <sys/queue.h>
 
 #include <curl/curl.h>

@@ -47,7 +47,7 @@ void gb_origin_paging_use(struct gb_loop *loop, const struct gb_origin_record *r
     /* The first read of an object may not count (docs/adr/0052-reinsertion.md). */
     for (unsigned reads = 0; rc == GOBLIN_OK && reads < 2; reads++) {
         rc = goblin_peek(loop->store, gb_origin_page_key(key, record, page), info.version, 0,
-                         (struct iovec){0}, GOBLIN_GET_AUXILIARY);
+                         (struct iovec){}, GOBLIN_GET_AUXILIARY);
     }
 }
 
@@ -176,7 +176,7 @@ static struct gb_origin_record choose_record(const struct gb_origin_fill *fill,
     const struct gb_origin_representation object = representation_of(fill);
     const uint64_t page_bytes = fill->origin->options.page_bytes;
     if (!may_page(fill, object) || !shows_ranges(fill, body)) {
-        return (struct gb_origin_record){0};
+        return (struct gb_origin_record){};
     }
     if (old->record.page_bytes == page_bytes && gb_http_text_equal(old->variant, object.variant) &&
         is_match(match_span(fill, gb_origin_match_kept(old, 0), body))) {

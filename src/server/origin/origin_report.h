@@ -7,7 +7,6 @@
 #define GB_SERVER_ORIGIN_REPORT_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include <curl/curl.h>

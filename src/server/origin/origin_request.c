@@ -250,7 +250,7 @@ static bool is_retry_on_idle_connection(const struct gb_origin_fill *fill)
 /* Until a request is sent, libcurl may also poll a resolver's socket, or another address's. */
 static bool is_bound_to(curl_socket_t fd, int port)
 {
-    struct sockaddr_in6 address = {0}; /* IPv4 has the port at the same offset */
+    struct sockaddr_in6 address = {}; /* IPv4 has the port at the same offset */
     return fd != CURL_SOCKET_BAD &&
            getsockname(fd, (struct sockaddr *)&address, &(socklen_t){sizeof(address)}) == 0 &&
            ntohs(address.sin6_port) == port;

@@ -20,7 +20,6 @@
 #ifndef GB_SERVER_ORIGIN_ROUTES_H
 #define GB_SERVER_ORIGIN_ROUTES_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define GB_ORIGIN_ROUTES_CELLS 2048u /* in each row of the hash table */

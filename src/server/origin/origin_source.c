@@ -30,7 +30,7 @@ static int hash_url(const char *text, uint64_t *out)
                                       CURLUPART_PORT, CURLUPART_PATH};
     CURLU *url = curl_url();
     bool good = url != NULL && curl_url_set(url, CURLUPART_URL, text, 0) == CURLUE_OK;
-    uint64_t hashes[GB_ARRAY_LEN(parts)] = {0};
+    uint64_t hashes[GB_ARRAY_LEN(parts)] = {};
     for (size_t i = 0; good && i < GB_ARRAY_LEN(parts); i++) {
         char *part = NULL;
         good = curl_url_get(url, parts[i], &part, CURLU_DEFAULT_PORT) != CURLUE_OUT_OF_MEMORY;
@@ -62,7 +62,7 @@ static void encode(const struct record *record, unsigned char bytes[FILE_BYTES])
  * returns true with out->url set to 0. */
 static bool read_record(const char *dir, struct record *out)
 {
-    unsigned char bytes[FILE_BYTES] = {0};
+    unsigned char bytes[FILE_BYTES] = {};
     unsigned char expected[FILE_BYTES];
     *out = (struct record){.url = 0};
     const int rc = gb_record_file_read(dir, NAME, bytes, sizeof(bytes));

@@ -84,7 +84,7 @@ static bool copy_token(char *out, size_t size, struct gb_http_text text)
 static bool parse_time(struct gb_http_text text, const char *format, int64_t *time_s)
 {
     char date[40] = "";
-    struct tm parts = {0};
+    struct tm parts = {};
     if (text.len == 0 || text.len >= sizeof(date)) {
         return false;
     }
@@ -253,8 +253,8 @@ struct gb_s3_error gb_s3_auth_verify(struct gb_s3_client *client, const struct g
 {
     const struct gb_http_text authorization =
         gb_origin_head_find(request->lines, GB_HTTP_TEXT("Authorization"));
-    struct unverified_signature stated = {0};
-    *client = (struct gb_s3_client){0};
+    struct unverified_signature stated = {};
+    *client = (struct gb_s3_client){};
     for (size_t i = 0; i < GB_S3_PRESIGNED_COUNT; i++) {
         stated.parts[i] = request->target->presigned[i];
         if (stated.parts[i].at != NULL) {

@@ -18,7 +18,7 @@ struct gb_s3_error {
     const char *message;
 };
 
-#define GB_S3_OK   ((struct gb_s3_error){0})
+#define GB_S3_OK   ((struct gb_s3_error){})
 #define GB_S3_BUSY ((struct gb_s3_error){503, "SlowDown", "the cache is short of memory"})
 #define GB_S3_MISMATCH                                                                             \
     ((struct gb_s3_error){403, "SignatureDoesNotMatch", "the signature is wrong"})

@@ -82,7 +82,7 @@ static struct gb_http_text find_parameter(struct gb_http_text list, const char *
 /* Reads a part's headers. Returns false if they are malformed or incomplete. */
 static bool read_part(struct gb_http_text *body, struct form_part *part)
 {
-    *part = (struct form_part){0};
+    *part = (struct form_part){};
     for (;;) {
         struct gb_http_text value = take_until(body, GB_HTTP_TEXT("\r\n"));
         if (value.len == 0) {

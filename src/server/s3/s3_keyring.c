@@ -45,7 +45,7 @@ static struct stamp take_stamp(const char *path)
 {
     struct stat status;
     if (stat(path, &status) != 0 || !S_ISREG(status.st_mode)) {
-        return (struct stamp){0};
+        return (struct stamp){};
     }
     return (struct stamp){status.st_dev, status.st_ino, status.st_size,
                           status.st_ctim.tv_sec * INT64_C(1000000000) + status.st_ctim.tv_nsec};

@@ -244,7 +244,7 @@ static int read_file(struct gb_s3_keys *keys, const char *path, struct goblin_er
     if (rc < 0) {
         return rc;
     }
-    struct credentials_reader reader = {0};
+    struct credentials_reader reader = {};
     /* An unnamed profile receives the settings before any heading, and yields a key that is only in
      * [DEFAULT]. */
     rc = begin_profile(&reader, "", 1, error);

@@ -49,7 +49,7 @@ static void write_hex(const unsigned char digest[DIGEST_BYTES], char *hex)
 
 bool gb_s3_sign_hash(struct gb_http_text data, char hex[GB_S3_HEX_LEN + 1])
 {
-    unsigned char digest[DIGEST_BYTES] = {0};
+    unsigned char digest[DIGEST_BYTES] = {};
     int rc = gnutls_hash_fast(GNUTLS_DIG_SHA256, data.at, data.len, digest);
     write_hex(digest, hex);
     return rc == 0;
@@ -89,7 +89,7 @@ static bool sign(struct gb_s3_signer *signer, const char *kind, const char *prev
                  const char *between, const char *hash)
 {
     char text[512];
-    unsigned char digest[DIGEST_BYTES] = {0};
+    unsigned char digest[DIGEST_BYTES] = {};
     (void)snprintf(text, sizeof(text), GB_S3_ALGORITHM_NAME "%s\n%s\n%s\n%s%s%s", kind,
                    signer->date, signer->scope, previous, between, hash);
     int rc =

@@ -139,7 +139,7 @@ static bool write_path(char **end, struct gb_http_text path, char *scratch)
 int gb_s3_target_parse(struct gb_s3_target *target, const char *bucket, struct gb_http_text path,
                        struct gb_http_text query)
 {
-    *target = (struct gb_s3_target){0};
+    *target = (struct gb_s3_target){};
     if (path.len == 0 || path.at[0] != '/') {
         return -EINVAL;
     }

@@ -10,7 +10,6 @@
 #ifndef GB_SERVER_CERTS_H
 #define GB_SERVER_CERTS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -15,7 +15,6 @@
 #ifndef GB_SERVER_TLS_H
 #define GB_SERVER_TLS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <sys/types.h>
 #include <sys/uio.h>

@@ -157,7 +157,7 @@ static void visit_queue(struct gb_locks *locks, const struct gb_loop *here)
     struct gb_lock_request *next = locks->first;
     locks->first = NULL;
     locks->last = &locks->first;
-    locks->awaited = (struct gb_lock_set){0};
+    locks->awaited = (struct gb_lock_set){};
     while (next != NULL) {
         struct gb_lock_request *waiter = next;
         next = waiter->next;

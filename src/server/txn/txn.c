@@ -352,11 +352,11 @@ bool gb_txn_start(struct gb_txn *txn)
     txn->place = GB_TXN_ON_LOOP;
     txn->lock_waits = txn->refused_loans = txn->node.group_size_max = txn->node.ahead_ms = 0;
     txn->grouping = GB_TXN_JOINS_RENAMES;
-    txn->copied = txn->node.contended = (struct gb_key_filter){{0}};
+    txn->copied = txn->node.contended = (struct gb_key_filter){};
     txn->deadline_ms = 0;
     txn->awaits_flush = txn->is_writer = txn->node.pauses_log = txn->node.is_long = false;
     txn->old_reads.loop = txn->locks.loop = txn->loop;
-    txn->locks.wanted = (struct gb_lock_set){0};
+    txn->locks.wanted = (struct gb_lock_set){};
     txn->locks.granted.run = on_granted;
     txn->job.run = run_job;
     txn->job.done = end_job;

@@ -146,14 +146,14 @@ void gb_txn_look_up(struct gb_txn *txn, struct gb_txn_key *key)
     }
     if (rc != GOBLIN_OK) {
         key->seen = GB_TXN_ABSENT;
-        key->object = (struct gb_txn_object){0};
+        key->object = (struct gb_txn_object){};
         gb_txn_set_write(txn, key, GB_TXN_NO_WRITE);
         return;
     }
     key->seen = GB_TXN_PRESENT;
     if (gb_parts_slots(info->marks, info->flags) != 0 &&
         gb_txn_parts_bytes(txn->loop->store, gb_txn_name(key), info->marks, info->flags) < 0) {
-        key->object = (struct gb_txn_object){0};
+        key->object = (struct gb_txn_object){};
         gb_txn_set_write(txn, key, GB_TXN_NO_WRITE);
         if (txn->mode == GB_TXN_SINGLE_READ) {
             gb_txn_stop(txn, GB_TXN_CONFLICT); /* a writer may have replaced it meanwhile */
@@ -175,7 +175,7 @@ void gb_txn_look_up(struct gb_txn *txn, struct gb_txn_key *key)
 struct gb_txn_object gb_txn_stat(struct gb_txn *txn, struct gb_txn_key *key)
 {
     if (key == NULL || !gb_txn_is_running(txn)) {
-        return (struct gb_txn_object){0};
+        return (struct gb_txn_object){};
     }
     if (key->seen == GB_TXN_UNSEEN && key->write == GB_TXN_NO_WRITE) {
         gb_txn_look_up(txn, key);
@@ -277,7 +277,7 @@ void gb_txn_delete(struct gb_txn *txn, struct gb_txn_key *key)
         key->order = key->order == GB_TXN_EARLY ? GB_TXN_LATE : key->order;
         /* Also if the key is absent: a crash could undo its eviction or an earlier delete. */
         gb_txn_set_write(txn, key, GB_TXN_DELETE);
-        key->object = (struct gb_txn_object){0};
+        key->object = (struct gb_txn_object){};
     }
 }
 

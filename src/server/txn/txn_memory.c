@@ -26,7 +26,7 @@ struct gb_txn_block {
     struct gb_txn_block *next;
     struct gb_txn_block **link;
     size_t bytes;
-    _Alignas(max_align_t) unsigned char data[];
+    alignas(max_align_t) unsigned char data[];
 };
 
 static uint64_t limit_of(const struct gb_loop *loop)
@@ -235,7 +235,7 @@ void gb_txn_free_attempt(struct gb_txn *txn)
             gb_retry_notify(txn->loop);
         }
     }
-    txn->attempt = (struct gb_txn_attempt){0};
+    txn->attempt = (struct gb_txn_attempt){};
 }
 
 /* ---- bytes that may be in the spool --------------------------------------------------------- */

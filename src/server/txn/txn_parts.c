@@ -31,7 +31,7 @@ bool gb_txn_stat_part(struct goblin *store, struct goblin_slice owner, struct gb
     return goblin_stat(store, name, &part->info) == GOBLIN_OK &&
            gb_parts_is_part(name, part->info.marks, part->info.flags) &&
            (flags == GOBLIN_GET_QUIET ||
-            goblin_peek(store, name, part->info.version, 0, (struct iovec){0}, flags) == GOBLIN_OK);
+            goblin_peek(store, name, part->info.version, 0, (struct iovec){}, flags) == GOBLIN_OK);
 }
 
 /* Returns the total size of the stored parts of the object `key`, or -1 if its value is not

@@ -272,7 +272,7 @@ struct goblin_pin *gb_txn_pin(struct gb_txn *txn, struct gb_txn_key *key)
 void gb_txn_count_get(struct gb_txn *txn, struct gb_txn_key *key)
 {
     if (key != NULL && gb_txn_is_running(txn)) {
-        (void)read_key(txn, key, (struct gb_txn_range){0}, NULL);
+        (void)read_key(txn, key, (struct gb_txn_range){}, NULL);
         gb_txn_use_parts(txn, key);
     }
 }
@@ -336,7 +336,7 @@ struct gb_bytes gb_txn_patch(struct gb_txn *txn, struct gb_txn_key *key, uint64_
     }
     unsigned char *window = gb_txn_alloc(txn, NULL, gb_min(size, GB_TXN_WINDOW_BYTES));
     if (window == NULL || (!is_short && !gb_txn_require(txn, GB_TXN_ON_WORKER))) {
-        return (struct gb_bytes){0};
+        return (struct gb_bytes){};
     }
     if (is_short) {
         fill_window(txn, &patching, 0, window, size);
@@ -344,7 +344,7 @@ struct gb_bytes gb_txn_patch(struct gb_txn *txn, struct gb_txn_key *key, uint64_
     }
     struct gb_spoolbuf *buffer = buffer_for(txn, &patching);
     if (buffer == NULL) {
-        return (struct gb_bytes){0};
+        return (struct gb_bytes){};
     }
     for (uint64_t at = gb_spoolbuf_len(buffer); at < size && gb_txn_check(txn);
          at += GB_TXN_WINDOW_BYTES) {

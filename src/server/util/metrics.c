@@ -11,7 +11,7 @@ const struct gb_metrics_name gb_metrics_counter_names[] = {GB_METRICS_COUNTERS(G
 
 #define MIN_SHIFT 10u /* buckets begin at 1,024 ns */
 #define STEP_BITS 3u
-_Static_assert(1u << STEP_BITS == GB_METRICS_STEPS, "the step is read off the top bits");
+static_assert(1u << STEP_BITS == GB_METRICS_STEPS, "the step is read off the top bits");
 
 /* Returns the bucket of a duration. Its highest set bit selects the octave, and the next STEP_BITS
  * bits the step within the octave. Bucket 0 is for durations below 1,024 ns, and the last bucket

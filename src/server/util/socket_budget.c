@@ -210,7 +210,7 @@ uint32_t gb_socket_budget_first_window(const struct gb_socket_budget *budget)
 struct gb_socket_allocation gb_socket_budget_idle_input(const struct gb_socket_budget *budget,
                                                         struct gb_socket_allocation allocation)
 {
-    _Static_assert(LEVEL_KEPT < LEVEL_HALF, "idle windows must leave newcomers their first ones");
+    static_assert(LEVEL_KEPT < LEVEL_HALF, "idle windows must leave newcomers their first ones");
     if (count_standing(budget) > level_of(budget, LEVEL_KEPT)) {
         allocation.standing_bytes = 0;
     }

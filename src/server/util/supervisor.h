@@ -8,7 +8,6 @@
 #ifndef GB_SERVER_SUPERVISOR_H
 #define GB_SERVER_SUPERVISOR_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Returns false in a build without libsystemd. */
@@ -17,7 +16,7 @@ bool gb_supervisor_is_supported(void);
 bool gb_supervisor_is_waiting(void);
 /* Sends a notification in the format of sd_notify(3), such as "READY=1". It is cut off at 127
  * bytes. */
-void gb_supervisor_notify(const char *format, ...) __attribute__((format(printf, 1, 2)));
+[[gnu::format(printf, 1, 2)]] void gb_supervisor_notify(const char *format, ...);
 /* Returns the watchdog's timeout, or 0 if there is no watchdog. */
 uint64_t gb_supervisor_watchdog_us(void);
 

@@ -7,7 +7,6 @@
 #ifndef GB_SERVER_TCP_STATE_H
 #define GB_SERVER_TCP_STATE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define GB_TCP_STATE_UNKNOWN UINT32_MAX

@@ -174,7 +174,7 @@ enum gb_tokens_verdict gb_tokens_check(const struct gb_tokens *tokens,
                                        struct gb_http_text authorization, enum gb_role needed)
 {
     char scratch[GB_HTTP_AUTH_BYTES];
-    unsigned char bytes[TOKEN_MAX] = {0};
+    unsigned char bytes[TOKEN_MAX] = {};
     if (authorization.at == NULL) {
         return tokens->anonymous >= needed ? GB_TOKENS_ALLOWED : GB_TOKENS_UNKNOWN;
     }

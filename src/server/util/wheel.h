@@ -13,7 +13,6 @@
 #ifndef GB_SERVER_WHEEL_H
 #define GB_SERVER_WHEEL_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

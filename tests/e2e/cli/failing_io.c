@@ -1,7 +1,6 @@
 /* Preloaded into a program on the synchronous I/O path. Reads of segment files fail while the file
  * named by FAIL_READS_WHILE exists, and their writes while that of FAIL_WRITES_WHILE does. */
 #include <errno.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -55,7 +55,7 @@ static void shorter_outputs__are_not_overrun(void **state)
     assert_string_equal(fields[count - 1].name, "puts");
 
     struct goblin_info info[3];
-    struct goblin_buffer buffer = {0};
+    struct goblin_buffer buffer = {};
     const struct goblin_amendment amendment = {.marks_set = 1};
     size = offsetof(struct goblin_info, version);
     memset(info, CANARY, sizeof(info));
@@ -151,7 +151,7 @@ static void arrays__are_walked_by_the_callers_size(void **state)
         goblin_batch_try_commit_sized(fixture->store, &changes[0].known, 2, &which, sizes), -E2BIG);
     assert_int_equal(which, 1);
 
-    size_t lens[2] = {0};
+    size_t lens[2] = {};
     int results[2];
     LONGER(goblin_request)
     requests[2] = {

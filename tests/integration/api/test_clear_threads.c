@@ -101,7 +101,7 @@ static int add_object(void *arg, struct goblin_slice key, const struct goblin_in
 
 static uint64_t check_counters(struct gb_fixture *fixture)
 {
-    struct goblin_stats found = {0};
+    struct goblin_stats found = {};
     assert_int_equal(goblin_scan(fixture->store, NULL, add_object, &found), GOBLIN_OK);
     const struct goblin_stats stats = gb_fixture_stats(fixture);
     assert_int_equal(stats.objects, found.objects);

@@ -100,7 +100,7 @@ static void nowait_change__builds_on_a_deferred_batch_only_once_that_is_saved(vo
 
 static bool holds(struct gb_simstore *sim, uint64_t number, const char *text)
 {
-    struct goblin_buffer value = {0};
+    struct goblin_buffer value = {};
     struct gb_key key;
     const int rc = goblin_load(sim->reader, gb_key_at(&key, number), &value, NULL, NULL);
     const bool is_same =

@@ -41,7 +41,7 @@ static void expiry__is_clamped_at_both_ends(void **state)
     }
     for (unsigned life = 0; life < 2; life++) {
         for (unsigned i = 0; i < 16; i++) {
-            struct goblin_info info = {0};
+            struct goblin_info info = {};
             int found = goblin_stat(sim->store, gb_key_at(&key, i), &info);
             assert_int_equal(found, times[i % 4] > 0 ? GOBLIN_OK : GOBLIN_MISS);
             assert_true(found == GOBLIN_MISS || info.expires_ms == LATEST_MS);
@@ -59,7 +59,7 @@ static void expired_keys__make_room_for_new_ones(void **state)
     sim->options.size_bytes = 128 * GB_MIB;
     sim->options.memory_bytes = 8 * GB_MIB;
     gb_simstore_open(sim);
-    uint64_t key[256] = {0};
+    uint64_t key[256] = {};
     for (unsigned round = 0; round < 4; round++) {
         sim->now_ms += 3600000;
         for (unsigned i = 0; i < 2000; i++) {

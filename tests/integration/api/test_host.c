@@ -58,7 +58,7 @@ static bool refuses_everything(struct gb_fixture *fixture, struct goblin_writer 
     struct goblin *store = fixture->store;
     const struct goblin_slice key = GOBLIN_LITERAL("key");
     struct goblin_change change = {.key = key};
-    struct goblin_buffer value = {0};
+    struct goblin_buffer value = {};
     struct goblin_request request = {.key = key};
     struct goblin_reader *reader = NULL;
     struct goblin_info info;

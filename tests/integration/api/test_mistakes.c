@@ -95,7 +95,7 @@ static void held_chunks__let_a_load_and_a_scan_return(void **state)
 {
     struct gb_fixture *fixture = *state;
     struct holder holder = {.count = 0};
-    struct goblin_buffer value = {0};
+    struct goblin_buffer value = {};
     struct gb_key key;
     uint64_t bytes = 0;
     open_with_large_values(fixture);

@@ -64,7 +64,7 @@ static int write_value(struct goblin *store, struct goblin_slice key, size_t siz
 static void expect_values(struct goblin *store, const size_t *sizes)
 {
     struct goblin_reader *reader = NULL;
-    struct goblin_buffer buffer = {0};
+    struct goblin_buffer buffer = {};
     assert_int_equal(
         goblin_reader_create(
             &reader, store, &(struct goblin_reader_options){.buffers = 1 + (unsigned)sizes[0] % 3}),

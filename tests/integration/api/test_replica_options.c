@@ -57,7 +57,7 @@ static void on_loss__names_a_damaged_object(void **state)
     struct gb_simstore *sim = *state;
     struct gb_key lost = {""};
     struct gb_key key;
-    struct goblin_buffer buffer = {0};
+    struct goblin_buffer buffer = {};
     configure(sim);
     sim->options.lanes = 1;
     sim->options.on_loss = note_loss;
@@ -84,7 +84,7 @@ static int count_visit(void *arg, struct goblin_slice key, const struct goblin_i
 static void iterate__visits_each_object_once_while_the_cleaner_moves_them(void **state)
 {
     struct gb_simstore *sim = *state;
-    unsigned visits[OBJECTS + 1] = {0};
+    unsigned visits[OBJECTS + 1] = {};
     configure(sim);
     gb_simstore_open(sim);
     for (uint64_t number = 1; number <= OBJECTS; number++) {

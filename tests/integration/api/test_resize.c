@@ -377,7 +377,7 @@ static void store_mode__keeps_a_damaged_key_without_room_for_a_second_copy(void 
         fail_msg("%s", error.text);
     }
     gb_simstore_open(sim);
-    struct goblin_buffer value = {0};
+    struct goblin_buffer value = {};
     assert_int_equal(goblin_load(sim->reader, key, &value, NULL, NULL), GOBLIN_ECORRUPT);
     goblin_buffer_free(&value);
     assert_int_equal(version_of(sim, OBJECTS - 2), versions[OBJECTS - 2]);

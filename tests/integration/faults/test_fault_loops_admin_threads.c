@@ -28,7 +28,7 @@ struct dump_result {
  * Allocation number `nth` fails; 0: none. */
 static struct dump_result dump(struct gb_serve *serve, uint64_t nth)
 {
-    char reply[5] = {0};
+    char reply[5] = {};
     int fd = gb_client_open(serve);
     gb_await(gb_serve_gauges(serve).connections == 1);
     gb_memfault_arm_others(nth, false);
@@ -65,7 +65,7 @@ static void dump__survives_a_failed_allocation(void **state)
 
 static void watcher__sees_an_oversized_set_as_too_large(void **state)
 {
-    char line[256] = {0};
+    char line[256] = {};
     start(*state);
     int watcher = gb_client_open(*state);
     int fd = gb_client_open(*state);
@@ -90,7 +90,7 @@ int main(void)
         TEST(watcher__sees_an_oversized_set_as_too_large),
         TEST(dump__survives_a_failed_allocation),
     };
-    struct goblin_error error = {{0}};
+    struct goblin_error error = {};
     if (gb_memcache_create(&memcache, &options, &error) < 0) {
         print_error("%s\n", error.text);
         return 1;

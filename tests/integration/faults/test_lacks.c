@@ -112,7 +112,7 @@ static void get__fails_by_name_and_keeps_the_object(void **state)
     fill(sim, GOBLIN_MODE_CACHE);
     for (size_t l = 0; l < sizeof(lacks) / sizeof(lacks[0]); l++) {
         struct gb_key key;
-        struct goblin_buffer value = {0};
+        struct goblin_buffer value = {};
         lack = lacks[l];
         assert_int_equal(goblin_load(sim->reader, gb_key_at(&key, l), &value, NULL, NULL), lack);
         goblin_buffer_free(&value);

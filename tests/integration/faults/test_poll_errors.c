@@ -33,7 +33,7 @@ static void load__leaves_no_read_into_the_callers_buffer(void **state)
     gb_simstore_open(sim);
 
     struct goblin_reader *reader = NULL;
-    struct goblin_buffer buffer = {0};
+    struct goblin_buffer buffer = {};
     assert_int_equal(goblin_reader_create(&reader, sim->store, NULL), GOBLIN_OK);
     reap_fails = true;
     assert_int_equal(goblin_load(reader, key, &buffer, NULL, NULL), -ENOMEM);

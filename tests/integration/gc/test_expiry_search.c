@@ -113,7 +113,7 @@ static void cleaner__leaves_no_expired_key_and_then_rests(void **state)
 {
     for (unsigned kind = 0; kind < 4; kind++) {
         struct run run = begin_run(state, kind / 2, kind % 2);
-        int64_t expiries[CHANGED_KEYS] = {0};
+        int64_t expiries[CHANGED_KEYS] = {};
         for (unsigned round = 0; round < 200; round++) {
             for (unsigned i = 0; i < 400; i++) {
                 change_key(&run, expiries, round % 100 >= 70);

@@ -32,7 +32,7 @@ static void put_fillers(struct gb_simstore *sim, uint64_t bytes)
 static void miss(struct gb_simstore *sim, uint64_t number)
 {
     struct gb_key key;
-    struct goblin_buffer buffer = {0};
+    struct goblin_buffer buffer = {};
     assert_int_equal(goblin_load(sim->reader, gb_key_at(&key, number), &buffer, NULL, NULL),
                      GOBLIN_MISS);
 }

@@ -329,7 +329,7 @@ struct long_keys {
 
 static int put_long_key(const struct run *run, uint64_t number, struct long_keys keys, bool touches)
 {
-    uint64_t words[1024 / sizeof(uint64_t)] = {0};
+    uint64_t words[1024 / sizeof(uint64_t)] = {};
     for (size_t i = keys.shared / sizeof(uint64_t); i < keys.len / sizeof(uint64_t) + 1; i++) {
         words[i] = gb_rng_mix(number * 1024 + i);
     }

@@ -73,7 +73,7 @@ static uint64_t count_present(struct gb_simstore *sim, uint64_t first, uint64_t 
 
 static void read_once(struct gb_simstore *sim, struct goblin_slice key)
 {
-    struct goblin_buffer buffer = {0};
+    struct goblin_buffer buffer = {};
     assert_int_equal(goblin_load(sim->reader, key, &buffer, NULL, NULL), GOBLIN_OK);
     goblin_buffer_free(&buffer);
 }

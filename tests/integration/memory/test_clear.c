@@ -33,7 +33,7 @@ static struct goblin_slice key_at(struct key *key, uint64_t number)
     return (struct goblin_slice){key, sizeof(*key)};
 }
 
-#define KEY(number) key_at(&(struct key){{0}}, number)
+#define KEY(number) key_at(&(struct key){}, number)
 
 static struct gb_simstore *open_kind(void **state, unsigned kind, uint64_t memory_mib,
                                      uint64_t size_mib)
@@ -318,7 +318,7 @@ static bool open_with_failing_write(struct gb_simstore *sim, unsigned nth)
 {
     simdisk_outage(sim->disk, 1u << SIMDISK_WRITE, -ENOMEM);
     simdisk_limit_outage(sim->disk, nth, 1);
-    const int rc = gb_simstore_try_open(sim, &(struct goblin_error){0});
+    const int rc = gb_simstore_try_open(sim, &(struct goblin_error){});
     simdisk_outage(sim->disk, 0, 0);
     if (rc != GOBLIN_OK) {
         gb_simstore_open(sim);

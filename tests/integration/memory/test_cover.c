@@ -47,7 +47,7 @@ static struct goblin_slice value_of(uint64_t number)
 static unsigned read_objects(struct goblin *store, uint32_t latency_ns)
 {
     struct goblin_reader *reader = NULL;
-    struct goblin_buffer buffer = {0};
+    struct goblin_buffer buffer = {};
     unsigned covered = 0;
     assert_int_equal(goblin_reader_create(&reader, store, NULL), GOBLIN_OK);
     for (unsigned pass = 0; pass < PASSES; pass++) {

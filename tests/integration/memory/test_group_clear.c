@@ -46,7 +46,7 @@ static struct goblin_slice key_at(struct key *key, unsigned group, uint64_t numb
     return (struct goblin_slice){key, sizeof(*key)};
 }
 
-#define KEY(group, number) key_at(&(struct key){{0}}, group, number)
+#define KEY(group, number) key_at(&(struct key){}, group, number)
 
 static struct gb_simstore *open_kind(void **state, unsigned kind, uint64_t memory_mib,
                                      uint64_t size_mib)

@@ -225,7 +225,7 @@ static void a_held_span__outlasts_its_object_and_stops_no_put(void **state)
 {
     struct bed *bed = *state;
     struct gb_key key;
-    struct held held = {0};
+    struct held held = {};
     put(bed, FIRST, 2 * GB_MIB);
     assert_true(becomes_whole(bed, FIRST, 3));
     struct goblin_request request = {
@@ -324,7 +324,7 @@ static void a_whole_object__is_whole_again_after_a_restart(void **state)
         gb_fixture_await_warm(fixture);
         assert_int_equal(gb_fixture_put(fixture, round, size, round), GOBLIN_OK);
         struct gb_key key;
-        struct goblin_info info = {0};
+        struct goblin_info info = {};
         for (unsigned i = 0; i < 100 && info.resident < size; i++) {
             gb_fixture_expect(fixture, round, size, round);
             assert_int_equal(goblin_stat(fixture->store, gb_key_at(&key, round), &info), GOBLIN_OK);

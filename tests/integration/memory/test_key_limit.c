@@ -168,7 +168,7 @@ static void overwritten_keys__outlast_the_keys_put_before(void **state)
 static void similar_keys__are_evicted_in_order_and_stay_so(void **state)
 {
     struct gb_simstore *sim = *state;
-    char key[1000] = {0};
+    char key[1000] = {};
     uint64_t count = 0;
     sim->options.lanes = 1;
     open_cache(sim);

@@ -369,7 +369,7 @@ static void full_store__refuses_a_layout_that_leaves_its_keys_no_memory(void **s
 static void full_store__holds_as_much_after_other_keys(void **state)
 {
     struct gb_simstore *sim = *state;
-    unsigned char key[1100] = {0};
+    unsigned char key[1100] = {};
     open_small(sim, GOBLIN_MODE_STORE, GOBLIN_INDEX_PACKED);
     int rc = GOBLIN_OK;
     for (uint64_t i = 0; rc == GOBLIN_OK; i++) {
@@ -574,7 +574,7 @@ static uint64_t visit_rest(struct goblin *store, uint64_t cursor)
 static void iterate__keeps_the_cursors_of_the_last_1024_iterations(void **state)
 {
     struct gb_simstore *sim = *state;
-    uint64_t cursors[1025] = {0};
+    uint64_t cursors[1025] = {};
     uint64_t first_part = 0;
     open_small(sim, GOBLIN_MODE_STORE, GOBLIN_INDEX_PACKED);
     for (uint64_t i = 0; i < 100; i++) {

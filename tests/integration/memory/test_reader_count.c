@@ -27,7 +27,7 @@ static void hundred_readers__and_a_fetch_fit_the_default_memory(void **state)
 {
     struct gb_fixture *fixture = *state;
     struct goblin_reader *readers[100];
-    struct goblin_buffer value = {0};
+    struct goblin_buffer value = {};
     struct gb_key key;
     fixture->options.memory_bytes = 0;
     assert_int_equal(gb_fixture_try_open(fixture, NULL), GOBLIN_OK);

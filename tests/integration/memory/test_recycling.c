@@ -17,9 +17,9 @@ static void put(struct gb_simstore *sim, uint32_t number, uint32_t version)
 static void overwrites__keep_the_arena_near_three_times_the_live_bytes(void **state)
 {
     struct gb_simstore *sim = *state;
-    struct goblin_buffer buffer = {0};
+    struct goblin_buffer buffer = {};
     struct goblin_stats stats;
-    uint32_t versions[OBJECTS] = {0};
+    uint32_t versions[OBJECTS] = {};
     struct gb_rng rng;
     gb_rng_init(&rng, 1);
     sim->options.mode = GOBLIN_MODE_STORE;

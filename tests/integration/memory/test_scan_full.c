@@ -96,7 +96,7 @@ static void expect_scans(struct gb_simstore *sim, uint64_t objects)
     assert_int_equal(goblin_iterate(sim->store, &cursor, 0, count_prefix, &matches), GOBLIN_OK);
     const uint64_t walk_steps = gb_steps_since(start).steps;
     const uint64_t charged = atomic_load(&sim->store->budget.other);
-    assert_int_equal(list(sim, (struct goblin_range){0}), objects);
+    assert_int_equal(list(sim, (struct goblin_range){}), objects);
     assert_in_range(gb_steps_since(start).steps, 0, 400 * walk_steps);
     for (unsigned i = 0; i < 4; i++) {
         const struct goblin_range range = {

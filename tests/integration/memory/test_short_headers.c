@@ -31,7 +31,7 @@ static int set_flags(struct gb_simstore *sim, uint32_t number, bool nowait)
 /* The first `flagged` have their flags, the others none, and all their values. */
 static void expect_all(struct gb_simstore *sim, uint32_t count, uint32_t flagged, size_t len)
 {
-    struct goblin_buffer buffer = {0};
+    struct goblin_buffer buffer = {};
     for (uint32_t i = 0; i < count; i++) {
         char text[21];
         struct goblin_info info;

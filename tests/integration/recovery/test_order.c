@@ -92,7 +92,7 @@ static void take_step(struct gb_simstore *sim, struct history *history)
 
 static uint32_t read_flags(struct gb_simstore *sim, unsigned number)
 {
-    struct goblin_buffer value = {0};
+    struct goblin_buffer value = {};
     struct goblin_info info;
     struct gb_key key;
     const int rc = goblin_load(sim->reader, gb_key_at(&key, number), &value, &info, NULL);

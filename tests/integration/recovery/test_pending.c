@@ -303,7 +303,7 @@ static void random_bytes_in_the_file__drop_nothing(void **state)
 static bool look(struct gb_fixture *fixture, unsigned number, struct goblin_info *info)
 {
     struct gb_key key;
-    *info = (struct goblin_info){0};
+    *info = (struct goblin_info){};
     return goblin_stat(fixture->store, gb_key_at(&key, number), info) == GOBLIN_OK;
 }
 

@@ -34,7 +34,7 @@ static int check(struct gb_fixture *fixture, bool repair)
 
 static void fill(struct gb_fixture *fixture)
 {
-    uint64_t key[256] = {0};
+    uint64_t key[256] = {};
     fixture->options.mode = GOBLIN_MODE_CACHE;
     fixture->options.memory_bytes = 48 * GB_MIB;
     gb_fixture_open(fixture);

@@ -38,7 +38,7 @@ static void expect_left(struct gb_fixture *fixture, unsigned number, int64_t ttl
     struct gb_key key;
     struct goblin_info stated;
     struct goblin_info loaded;
-    struct goblin_buffer value = {0};
+    struct goblin_buffer value = {};
     assert_int_equal(goblin_stat(fixture->store, gb_key_at(&key, number), &stated), GOBLIN_OK);
     assert_int_equal(goblin_load(fixture->reader, gb_key_at(&key, number), &value, &loaded, NULL),
                      GOBLIN_OK);

@@ -44,7 +44,7 @@ static void edits__keep_concurrent_changes(void **state)
 {
     struct gb_serve *serve = *state;
     struct gb_memcache *memcache;
-    assert_int_equal(gb_memcache_create(&memcache, &(struct gb_memcache_options){0}, NULL),
+    assert_int_equal(gb_memcache_create(&memcache, &(struct gb_memcache_options){}, NULL),
                      GOBLIN_OK);
     serve->options.listen[0].protocol = &gb_memcache_protocol;
     serve->options.listen[0].options = memcache;

@@ -70,7 +70,7 @@ static void goaway__leaves_the_watch_and_moves_other_calls(void **state)
     /* Its last stream is the highest possible, so it refuses none that has begun. */
     static const unsigned char goaway[17] = {0, 0, 8, GB_H2_GOAWAY, [9] = 0x7f, 0xff, 0xff, 0xff};
     struct goblin_client *client = start(*state, 32 << 20);
-    struct counters counters = {0};
+    struct counters counters = {};
     for (unsigned i = 1; i <= 2 * GB_CHANNEL_CONNECTIONS_MAX; i++) {
         struct gb_client_call *call = (struct gb_client_call *)watch(client, &counters);
         await_events(client, &counters, i);
@@ -87,7 +87,7 @@ static void watches__outnumber_the_streams_of_a_connection(void **state)
     static struct goblin_client_watch *watches[COUNT];
     struct gb_serve *serve = *state;
     struct goblin_client *client = start(serve, 16 << 20);
-    struct counters counters = {0};
+    struct counters counters = {};
     for (unsigned i = 0; i < COUNT; i++) {
         watches[i] = watch(client, &counters);
     }
@@ -114,9 +114,9 @@ static void watches__are_refused_before_they_fill_the_node(void **state)
 {
     enum { EARLY = 100, COUNT = 4000 };
     struct goblin_client *client = start(*state, 4 << 20);
-    struct counters single = {0};
-    struct counters early = {0};
-    struct counters burst = {0};
+    struct counters single = {};
+    struct counters early = {};
+    struct counters burst = {};
     struct goblin_client_watch *first = watch(client, &single);
     watch_many(client, &early, EARLY);
     watch_many(client, &burst, COUNT);
@@ -131,7 +131,7 @@ static void watches__are_refused_before_they_fill_the_node(void **state)
 
     goblin_client_unwatch(first);
     expect_served(client);
-    single = (struct counters){0};
+    single = (struct counters){};
     watch_many(client, &single, 1);
     assert_int_equal(single.served, 1);
     goblin_client_close(client);
@@ -144,8 +144,8 @@ static void watches__outlast_queued_frames_in_a_full_share(void **state)
     struct gb_serve *serve = *state;
     struct goblin_client *client = start(serve, 4 << 20);
     struct goblin_client *other = open_client(serve);
-    struct counters early = {0};
-    struct counters filling = {0};
+    struct counters early = {};
+    struct counters filling = {};
     watch_many(client, &early, EARLY);
     struct goblin_client_watch *last = watch(client, &early);
     await_events(client, &early, EARLY + 1);
@@ -171,7 +171,7 @@ static void watches__are_refused_at_the_limit_of_a_client(void **state)
     struct goblin_client *client = start(*state, 16 << 20);
     struct goblin_client_watch *last = NULL;
     struct goblin_client_watch *excess = NULL;
-    struct counters counters = {0};
+    struct counters counters = {};
     for (unsigned i = 0; i < GB_CLIENT_WATCHES_MAX; i++) {
         last = watch(client, &counters);
     }

@@ -382,7 +382,7 @@ static void crowd__evicts_no_new_connection_from_another_reserve(void **state)
 /* Sends `head` as a request. Unless `tail` is NULL, a long value and `tail` follow. */
 static void send_call(int fd, uint32_t stream, const char *path, const char *head, const char *tail)
 {
-    unsigned char message[GB_H2_PAYLOAD_MAX] = {0};
+    unsigned char message[GB_H2_PAYLOAD_MAX] = {};
     int len = snprintf((char *)message + 5, sizeof(message) - 5, "%s%*s%s", head,
                        tail != NULL ? (int)LONG_BYTES : 0, "", tail != NULL ? tail : "");
     gb_store_le32(message + 1, __builtin_bswap32((uint32_t)len));

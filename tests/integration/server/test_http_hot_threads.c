@@ -34,7 +34,7 @@ __attribute__((visibility("default"))) ssize_t sendfile64(int to, int from, off6
 
 static int start(struct gb_serve *serve)
 {
-    static const struct gb_http_options http = {0};
+    static const struct gb_http_options http = {};
     serve->options.listen[0].protocol = &gb_http_protocol;
     serve->options.listen[0].options = &http;
     serve->options.threads = 1;

@@ -34,7 +34,7 @@ static uint64_t start_at_peak(struct gb_serve *serve, const struct gb_protocol *
 static uint64_t start_memcache_at_peak(struct gb_serve *serve)
 {
     struct goblin_error error;
-    assert_int_equal(gb_memcache_create(&memcache, &(struct gb_memcache_options){0}, &error),
+    assert_int_equal(gb_memcache_create(&memcache, &(struct gb_memcache_options){}, &error),
                      GOBLIN_OK);
     return start_at_peak(serve, &gb_memcache_protocol, memcache);
 }
@@ -59,7 +59,7 @@ static void a_memcached_client__waits_for_a_short_peak(void **state)
 
 static void an_http_client__waits_for_a_short_peak(void **state)
 {
-    static const struct gb_http_options http = {0};
+    static const struct gb_http_options http = {};
     expect_service_after_peak(*state, start_at_peak(*state, &gb_http_protocol, &http),
                               "GET /k HTTP/1.1\r\nHost: a\r\n\r\n", "HTTP/1.1 404");
 }
@@ -84,7 +84,7 @@ static void clients__are_refused_if_the_peak_lasts(void **state)
 /* Opens an HTTP connection, and then fills the pool up to the level of requests. */
 static int open_before_peak(struct gb_serve *serve, uint64_t *bytes)
 {
-    static const struct gb_http_options http = {0};
+    static const struct gb_http_options http = {};
     *bytes = start_at_peak(serve, &gb_http_protocol, &http);
     gb_limits_give(&serve->server->limits, *bytes);
     int fd = gb_client_open(serve);

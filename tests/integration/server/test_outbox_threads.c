@@ -42,7 +42,7 @@ static struct {
     _Atomic unsigned early_acknowledgements;
 } seen;
 
-static _Thread_local bool is_sending;
+static thread_local bool is_sending;
 static unsigned char long_reply[LONG_BYTES];
 static int holder;
 static int clients[CLIENTS];

@@ -250,7 +250,7 @@ void gb_conn_send(struct gb_conn *conn, const struct gb_send_request *request)
     }
     goblin_unpin(sim.loop->reader, request->pin);
     if (send.result == GOBLIN_OK) {
-        (void)request->on_head(&send, GOBLIN_OK, NULL, (struct goblin_slice){0});
+        (void)request->on_head(&send, GOBLIN_OK, NULL, (struct goblin_slice){});
         gb_conn_append(conn, send.value.data, send.value.len);
         request->on_body(&send, false);
     } else {

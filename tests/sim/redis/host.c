@@ -332,7 +332,7 @@ bool sim_host_start(void)
                                       .suspects = &sim.suspects};
     create_loop();
     void *state = NULL;
-    rc = gb_redis_create(&sim.redis, &(struct gb_redis_options){0}, &error);
+    rc = gb_redis_create(&sim.redis, &(struct gb_redis_options){}, &error);
     GB_ASSERT(rc == GOBLIN_OK);
     rc = gb_redis_protocol.start(sim.loop, sim.redis, &state, &error);
     GB_ASSERT(rc == GOBLIN_OK);

@@ -19,7 +19,6 @@
 #ifndef GB_SIM_REDIS_MODEL_H
 #define GB_SIM_REDIS_MODEL_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

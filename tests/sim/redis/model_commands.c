@@ -106,7 +106,7 @@ static uint64_t change_members(const struct model_op *op, struct model_value *va
     const uint64_t after = count_members(value);
     value->type = op->type;
     if (after == 0) {
-        *value = (struct model_value){0};
+        *value = (struct model_value){};
     }
     return model_digest(':', gb_max(before, after) - gb_min(before, after));
 }
@@ -158,21 +158,21 @@ uint64_t model_apply(const struct model *model, const struct model_op *op,
     case MODEL_KEYS_NONE:
         return model_digest('*', 0);
     case MODEL_SET_STRING:
-        *value = (struct model_value){MODEL_STRING, op->expires_ms, op->text, {0}};
+        *value = (struct model_value){MODEL_STRING, op->expires_ms, op->text, {}};
         return model_digest_text('+', "OK");
     case MODEL_COPY:
         return model_digest(':', exists);
     case MODEL_RENAME:
-        *value = (struct model_value){0};
+        *value = (struct model_value){};
         if (!exists) {
             return model_digest_text('-', "ERR no such key");
         }
         return model_digest_text('+', "OK");
     case MODEL_DEL:
-        *value = (struct model_value){0};
+        *value = (struct model_value){};
         return model_digest(':', exists);
     case MODEL_FLUSH:
-        *value = (struct model_value){0};
+        *value = (struct model_value){};
         return model_digest_text('+', "OK");
     case MODEL_EXPIRETIME:
     case MODEL_EXPIRE:

@@ -315,7 +315,7 @@ static void check_failure(const struct model_txn *txn, const char *failure, bool
 static void exchange(struct model_txn *txns, unsigned count)
 {
     const uint64_t disk_errors = count_disk().failed;
-    size_t offsets[SIM_CLIENTS] = {0};
+    size_t offsets[SIM_CLIENTS] = {};
     for (unsigned i = 0; i < SIM_CLIENTS; i++) {
         sim_conn_open(&sim.conns[i]);
     }

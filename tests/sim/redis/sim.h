@@ -115,8 +115,8 @@ bool sim_run(uint64_t seed, bool is_traced, struct sim_totals *totals);
 /* These draw from the seed's generator: a number below `bound`, and true with a given chance. */
 unsigned sim_below(uint64_t bound);
 bool sim_chance(unsigned percent);
-__attribute__((format(printf, 1, 2))) void sim_trace(const char *format, ...);
-__attribute__((format(printf, 1, 2))) void sim_fail(const char *format, ...);
+[[gnu::format(printf, 1, 2)]] void sim_trace(const char *format, ...);
+[[gnu::format(printf, 1, 2)]] void sim_fail(const char *format, ...);
 
 /* ---- workload.c ----------------------------------------------------------------------------- */
 

@@ -59,7 +59,7 @@ static void report_abort(int number)
 
 static int run_seeds(uint64_t first, uint64_t count, bool is_traced)
 {
-    struct sim_totals totals = {0};
+    struct sim_totals totals = {};
     uint64_t failures = 0;
     (void)setvbuf(stdout, NULL, _IOLBF, 0);
     (void)signal(SIGABRT, report_abort);

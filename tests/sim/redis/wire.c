@@ -147,7 +147,7 @@ static const char *name_of(const struct model_op *op)
 /* The name of a key is its number. */
 static struct words encode(struct model_op *op)
 {
-    struct words words = {0};
+    struct words words = {};
     add_word(&words, name_of(op));
     if (op->kind == MODEL_KEYS_NONE) {
         add_word(&words, "none*");
@@ -185,14 +185,14 @@ static void send_words(struct sim_bytes *input, struct words words)
 
 static void send_word(struct sim_bytes *input, const char *word)
 {
-    struct words words = {0};
+    struct words words = {};
     add_word(&words, word);
     send_words(input, words);
 }
 
 static void send_script(struct sim_bytes *input, struct model_txn *txn)
 {
-    struct words all = {0};
+    struct words all = {};
     add_word(&all, "EVAL");
     add_word(&all, script);
     add_word(&all, "0");

@@ -13,7 +13,7 @@
 static void explain_wrap__prefixes_outside_in(void **state)
 {
     (void)state;
-    struct goblin_error error = {{0}};
+    struct goblin_error error = {};
     gb_explain_wrap(&error, "drive %d", 2);
     assert_string_equal(error.text, "drive 2");
     gb_explain_wrap(&error, "open %s", "store");

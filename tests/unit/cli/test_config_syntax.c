@@ -40,7 +40,7 @@ static void check(const char *text, const char *expected)
                                              {"", gb_session_options, NULL}};
     const struct gb_config_ini ini = {groups, 2, note, seen, NULL};
     struct gb_memfile file;
-    struct goblin_error error = {{0}};
+    struct goblin_error error = {};
     gb_memfile_open(&file, text, strlen(text));
     int result = gb_config_ini_read(&ini, file.path, &error);
     gb_memfile_close(&file);

@@ -24,13 +24,13 @@ static void note(const char *text)
 static int parse(const char *line)
 {
     char text[512];
-    char *words[32] = {0};
+    char *words[32] = {};
     int count = 0;
     (void)snprintf(text, sizeof(text), "memcached|%s", line);
     for (char *rest = text; rest != NULL;) {
         words[count++] = strsep(&rest, "|");
     }
-    struct goblin_error error = {{0}};
+    struct goblin_error error = {};
     warnings[0] = '\0';
     gb_memcached_free(&got);
     return gb_memcached_parse(&got, count, words, note, &error) < 0 ? got.exit_code : 0;

@@ -37,7 +37,7 @@ static int teardown(void **state)
  * result of checking `dir` against it. */
 static int check(const char *dir, const char *lines)
 {
-    struct goblin_error error = {{0}};
+    struct goblin_error error = {};
     FILE *file = fopen("fstab", "w");
     assert_non_null(file);
     for (; *lines != '\0'; lines++) {

@@ -8,7 +8,7 @@
 
 static void take__returns_each_of_the_newest_once(void **state)
 {
-    struct gb_unresolved_locks unresolved = {0};
+    struct gb_unresolved_locks unresolved = {};
     struct gb_lock_identity identity;
     uint64_t number = 0;
     const struct goblin_slice key = {&number, sizeof(number)};

@@ -413,7 +413,7 @@ static void buffer_limit__is_shared_by_fast_downloads_and_a_later_upload(void **
 {
     (void)state;
     static struct gb_buffer_limit others[16];
-    uint64_t sent[16] = {0};
+    uint64_t sent[16] = {};
     const uint64_t received = 0;
     open_socket(8 * GB_MIB, (struct kernel){.round_trip_ms = 1, .window_bytes = 8 * GB_MIB});
     for (unsigned count = 1; count <= 16; count++) {

@@ -58,8 +58,8 @@ static void expect_quick_request(const char *form)
 /* Runs slow requests of the form `slow`, and a quick request in every `period` steps. */
 static void simulate(const char *slow, const char *quick, unsigned period)
 {
-    struct gb_origin_route places[PLACES] = {0};
-    unsigned ends[PLACES] = {0};
+    struct gb_origin_route places[PLACES] = {};
+    unsigned ends[PLACES] = {};
     memset(&routes, 0, sizeof(routes));
     seed = 1;
     for (unsigned i = 0; i < 20; i++) {

@@ -31,7 +31,7 @@ static void sizing__lowers_the_default_thread_count_silently(void **state)
     }
     struct gb_host host = large;
     host.cpus = 3;
-    assert_int_equal(plan((struct gb_server_options){0}, host).loops, 3);
+    assert_int_equal(plan((struct gb_server_options){}, host).loops, 3);
     assert_int_equal(plan((struct gb_server_options){.threads = 5}, host).loops, 5);
 }
 
@@ -59,9 +59,9 @@ static void sizing__fits_the_default_memory_to_the_limit(void **state)
 {
     (void)state;
     struct gb_host host = large;
-    assert_int_equal(plan((struct gb_server_options){0}, host).memory_bytes, 256 * GB_MIB);
+    assert_int_equal(plan((struct gb_server_options){}, host).memory_bytes, 256 * GB_MIB);
     host.memory_bytes = 64 * GB_MIB;
-    struct gb_sizing sizing = plan((struct gb_server_options){0}, host);
+    struct gb_sizing sizing = plan((struct gb_server_options){}, host);
     assert_int_equal(sizing.memory_bytes, 32 * GB_MIB);
     assert_int_equal(sizing.loops, 4);
     assert_int_equal(sizing.warning_count, 0);
@@ -117,7 +117,7 @@ static void sizing__gives_an_idle_server_first_windows_in_any_container(void **s
     struct gb_host host = large;
     for (host.memory_bytes = 32 * GB_MIB; host.memory_bytes <= GB_GIB;
          host.memory_bytes += host.memory_bytes / 8) {
-        const struct gb_sizing sizing = plan((struct gb_server_options){0}, host);
+        const struct gb_sizing sizing = plan((struct gb_server_options){}, host);
         struct gb_limits limits;
         gb_limits_init(&limits, &sizing.limits, sizing.memory_bytes);
         gb_limits_add_listener(&limits, 0, false);
@@ -140,7 +140,7 @@ static void sizing__warns_of_connections_whose_sockets_do_not_fit(void **state)
     options.fit_connections = GB_SERVER_FIT_HOST;
     sizing = plan(options, host);
     assert_int_equal(sizing.limits.connections,
-                     plan((struct gb_server_options){0}, host).limits.connections);
+                     plan((struct gb_server_options){}, host).limits.connections);
     assert_int_equal(sizing.warning_count, 1);
 }
 

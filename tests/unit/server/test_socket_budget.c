@@ -38,7 +38,7 @@ static int set_up(void **state)
     gb_limits_init(&limits, &options, 0);
     for (unsigned i = 0; i < SLOTS; i++) {
         allocations[i][GB_SOCKET_OUT] = allocations[i][GB_SOCKET_IN] =
-            (struct gb_socket_allocation){0};
+            (struct gb_socket_allocation){};
     }
     return 0;
 }

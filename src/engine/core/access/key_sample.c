@@ -466,7 +466,7 @@ struct gb_sample_result gb_key_sample_update(struct gb_key_sample *sample,
     table->limits = *limits;
     resume_hits(sample);
     const struct gb_sample_result result = table->result;
-    table->result.counts = (struct gb_sample_counts){.misses = {0}};
+    table->result.counts = (struct gb_sample_counts){.misses = {}};
     (void)pthread_mutex_unlock(&table->lock);
     return result;
 }

@@ -8,7 +8,6 @@
 #define GB_ENGINE_KEY_SAMPLE_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

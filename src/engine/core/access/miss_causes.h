@@ -9,7 +9,6 @@
 #define GB_ENGINE_MISS_CAUSES_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #define GB_MISS_CAUSES_SETS 1024u

@@ -21,7 +21,6 @@
 #define GB_ENGINE_RECENT_MISSES_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

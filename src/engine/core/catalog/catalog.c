@@ -92,7 +92,7 @@ struct gb_item *gb_catalog_lock(struct goblin *store, const void *key, size_t ke
 void gb_catalog_prefetch_entries(const struct goblin *store, const struct gb_entry *entries,
                                  size_t count)
 {
-    uint64_t hashes[GB_INDEX_PREFETCH_MAX] = {0};
+    uint64_t hashes[GB_INDEX_PREFETCH_MAX] = {};
     GB_ASSERT(count <= GB_INDEX_PREFETCH_MAX);
     for (size_t i = 0; i < count; i++) {
         hashes[i] = gb_index_hash(store->index, entries[i].key, entries[i].record.key_len);

@@ -59,7 +59,7 @@ bool gb_catalog_step_expired(struct goblin *store, struct gb_catalog_cursor *cur
 
 void gb_catalog_walk(struct goblin *store, gb_index_visit_fn visit, void *arg)
 {
-    struct gb_catalog_cursor cursor = {0};
+    struct gb_catalog_cursor cursor = {};
     while (gb_catalog_step(store, &cursor, visit, arg)) {
     }
 }
@@ -163,7 +163,7 @@ static void visit_unweighted(void *arg, struct gb_locked *locked, struct gb_item
 
 static void sample_first_objects(struct goblin *store, struct sampling *sampling)
 {
-    struct gb_catalog_cursor cursor = {0};
+    struct gb_catalog_cursor cursor = {};
     for (unsigned steps = 0; steps < SAMPLE_STEPS_MAX; steps++) {
         bool has_more = gb_catalog_step(store, &cursor, visit_unweighted, sampling);
         if (!has_more || sampling->count >= GB_CATALOG_SAMPLES) {

@@ -26,7 +26,7 @@
 #include "engine/disk/drive_read.h"
 #include "engine/format/format_clears.h"
 
-_Static_assert(GB_CLEARS_GROUPS == GOBLIN_GROUPS, "the file has a sequence for each group");
+static_assert(GB_CLEARS_GROUPS == GOBLIN_GROUPS, "the file has a sequence for each group");
 
 enum copy_state {
     COPY_ABSENT, /* never written, or written by another store */
@@ -45,7 +45,7 @@ static int read_copies(struct goblin *store, const struct gb_drive *drive, struc
 {
     (void)store->io->ops->file_advise_away(file); /* the page cache may hold a failed write */
     for (uint64_t i = 0; i < 2; i++) {
-        unsigned char block[GB_BLOCK] = {0};
+        unsigned char block[GB_BLOCK] = {};
         bool bad_block = false;
         int64_t got = gb_drive_read(drive, file, block, sizeof(block), i * GB_BLOCK, &bad_block);
         if (got < 0 && !bad_block) {

@@ -15,7 +15,6 @@
 #define GB_ENGINE_BUDGET_STATE_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "engine/core/memory/memory_plan.h"

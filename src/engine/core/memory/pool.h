@@ -10,7 +10,6 @@
 #define GB_ENGINE_POOL_H
 
 #include <pthread.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 struct goblin;

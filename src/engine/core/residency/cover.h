@@ -7,7 +7,6 @@
 #define GB_ENGINE_COVER_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #define GB_COVER_MAX_BYTES (256u << 10)

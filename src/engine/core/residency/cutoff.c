@@ -115,7 +115,7 @@ uint64_t gb_cutoff_raise(struct gb_cutoff *cutoff, struct goblin *store, gb_cuto
     }
 
     /* Each number of reinsertions has its own list of classes. Merge those lists, oldest first. */
-    unsigned next[GB_REINSERTIONS_MAX + 1] = {0};
+    unsigned next[GB_REINSERTIONS_MAX + 1] = {};
     for (uint64_t taken = 0; taken < gb_min(wanted, histogram.total);) {
         unsigned oldest = 0;
         for (unsigned reinsertions = 1; reinsertions <= GB_REINSERTIONS_MAX; reinsertions++) {

@@ -21,7 +21,6 @@
 #ifndef GB_ENGINE_CUTOFF_H
 #define GB_ENGINE_CUTOFF_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define GB_REINSERTIONS_MAX 4u /* the number that the highest access count earns */

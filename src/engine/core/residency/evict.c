@@ -58,7 +58,7 @@ static void call_resized(const struct gb_evictions *evictions, const struct gobl
     union {
         struct goblin_eviction eviction;
         unsigned char bytes[sizeof(*native) + INFO_SIZE_MAX];
-    } converted = {.bytes = {0}};
+    } converted = {.bytes = {}};
     size_t before = offsetof(struct goblin_eviction, info);
     size_t after = before + sizeof(native->info);
     memcpy(converted.bytes, native, before + gb_min(evictions->info_size, sizeof(native->info)));

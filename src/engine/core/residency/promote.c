@@ -466,7 +466,7 @@ void gb_residency_finish(struct goblin *store, struct gb_promotion *promotion)
                                        promotion->sequence;
     /* A metadata update may have changed the item since it was copied. Carry that over, or discard
      * the copy if its header is too short for the new metadata. */
-    struct gb_record amended = {0};
+    struct gb_record amended = {};
     if (same) {
         gb_item_fill_record(current, &amended);
     }

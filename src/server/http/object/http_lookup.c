@@ -44,7 +44,7 @@ static void read_meta(struct gb_http_object *object)
     gb_origin_kept_read(kept, object->meta, object->info.meta_len, object->info.expires_ms);
     if (!kept->is_object) {
         kept->cache.status = 200;
-        kept->record = (struct gb_origin_record){0};
+        kept->record = (struct gb_origin_record){};
         gb_http_etag(object->etag, object->info.version, object->info.size);
     } else if (kept->etag.len > 0 && kept->etag.len < sizeof(object->etag)) {
         memcpy(object->etag, kept->etag.at, kept->etag.len); /* the rest is zero */

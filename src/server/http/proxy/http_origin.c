@@ -426,7 +426,7 @@ enum gb_http_outcome gb_http_origin_start_over(struct gb_http_conn *conn)
     struct gb_http_origin *origin = conn->request.origin;
     origin->scope = GB_HTTP_SCOPE_CLIENT;
     origin->stored.state = GB_HTTP_STORED_NONE;
-    origin->status = (struct gb_http_cache_status){0};
+    origin->status = (struct gb_http_cache_status){};
     free(origin->stored.cookies);
     origin->stored.cookies = NULL;
     conn->request.status = 0;
@@ -785,7 +785,7 @@ enum gb_http_outcome gb_http_origin_restart(struct gb_http_conn *conn)
     }
     origin->paging = GB_HTTP_PAGING_RESTARTED;
     origin->phase = GB_HTTP_ORIGIN_RESOLVE;
-    origin->status = (struct gb_http_cache_status){0};
+    origin->status = (struct gb_http_cache_status){};
     conn->request.status = 0;
     return gb_http_s3_read_restart(conn);
 }

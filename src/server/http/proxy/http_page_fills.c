@@ -253,7 +253,7 @@ static void await_distant(struct gb_http_conn *conn, struct gb_http_streams *str
 
 static int64_t thread_cpu_ms(void)
 {
-    struct timespec used = {0};
+    struct timespec used = {};
     (void)clock_gettime(CLOCK_THREAD_CPUTIME_ID, &used);
     return (int64_t)used.tv_sec * 1000 + used.tv_nsec / 1000000;
 }
@@ -392,5 +392,5 @@ void gb_http_streams_end(struct gb_http_conn *conn, struct gb_http_streams *stre
     }
     free(streams->parts);
     gb_origin_release_store(conn->http->origin, streams->reserved_bytes);
-    *streams = (struct gb_http_streams){0};
+    *streams = (struct gb_http_streams){};
 }

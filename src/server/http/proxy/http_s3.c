@@ -161,7 +161,7 @@ static bool is_bucket_signed(const struct gb_http_conn *conn, const char *bucket
 enum gb_http_outcome gb_http_s3_begin(struct gb_http_conn *conn)
 {
     char bucket[GB_S3_BUCKET_MAX + 1];
-    struct gb_s3_target target = {0};
+    struct gb_s3_target target = {};
     struct gb_s3_error error = read_host(conn, bucket);
     if (error.status == 0) {
         int rc = gb_s3_target_parse(&target, bucket, conn->request.parts.path,

@@ -131,7 +131,7 @@ bool gb_http_s3_copy_contradicts_grant(struct gb_http_conn *conn,
     return gb_http_range_resolve(conn->request.fields.range, grant->size, &ranges) ==
                GB_HTTP_RANGE_NONE ||
            (gb_http_has_conditions(conn) &&
-            gb_http_s3_copy_apply_grant(conn, grant, (struct goblin_info){0}, NULL) &&
+            gb_http_s3_copy_apply_grant(conn, grant, (struct goblin_info){}, NULL) &&
             gb_http_evaluate_conditions(conn, &conn->request.lookup.object, true) ==
                 GB_HTTP_PRECONDITION_FAILED);
 }

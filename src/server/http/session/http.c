@@ -23,7 +23,7 @@
     "HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\nRetry-After: 1\r\n"                  \
     "Content-Type: text/plain; charset=utf-8\r\nContent-Length: " #len                             \
     "\r\n\r\n" GB_HTTP_BUSY_TEXT resource "\n"
-_Static_assert(sizeof(GB_HTTP_BUSY_TEXT "memory\n") - 1 == 38, "the lengths in the refusals");
+static_assert(sizeof(GB_HTTP_BUSY_TEXT "memory\n") - 1 == 38, "the lengths in the refusals");
 
 static const struct gb_http_hooks hooks = {
     .clean = gb_http_clean,

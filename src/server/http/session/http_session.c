@@ -41,7 +41,7 @@ static void free_partial_head(struct gb_http_conn *conn)
     struct gb_http_partial_head *partial = &conn->session.partial;
     free(partial->bytes);
     gb_account_refund(gb_conn_account(conn->socket), partial->capacity);
-    *partial = (struct gb_http_partial_head){0};
+    *partial = (struct gb_http_partial_head){};
 }
 
 /* Appends `text` to the buffered head, and returns false if memory is short. */

@@ -74,7 +74,7 @@ void gb_compact_close(struct gb_compact *collection)
 /* Decodes the pair at an offset. For offset 0, a removed member, the name is NULL. */
 static struct gb_pair pair_at(const struct gb_compact *collection, uint32_t offset)
 {
-    struct gb_pair pair = {{0}, {0}};
+    struct gb_pair pair = {};
     if (offset != 0) {
         (void)gb_pairs_read((struct goblin_slice){collection->bytes, collection->len}, offset,
                             &pair);
@@ -250,7 +250,7 @@ size_t gb_compact_arrange(struct gb_compact *collection, enum gb_redis_type type
         if (pair.name.data != NULL) {
             collection->offsets[kept++] = collection->offsets[i];
             size += gb_pairs_size(&pair);
-            are_integers = are_integers && gb_resp_parse_integer(pair.name, &(int64_t){0});
+            are_integers = are_integers && gb_resp_parse_integer(pair.name, &(int64_t){});
         }
     }
     collection->positions = collection->count;

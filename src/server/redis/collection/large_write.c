@@ -125,7 +125,7 @@ static void write_section(struct level_output *output, struct gb_new_level *leve
 {
     struct gb_large *large = level->large;
     const struct gb_level_section planned = level->header.sections[order];
-    struct gb_level_section section = {0};
+    struct gb_level_section section = {};
     struct gb_merge merge = {.cursors = large->cursors[order],
                              .first = level->first,
                              .last = large->tables,

@@ -278,7 +278,7 @@ static struct gb_level_mark mark_of(struct gb_level_cursor *cursor, uint32_t blo
     struct gb_level *level = cursor->level;
     GB_ASSERT(block <= section_of(cursor)->marks);
     if (block == 0) {
-        return (struct gb_level_mark){0};
+        return (struct gb_level_mark){};
     }
     const uint32_t start = gb_level_marks_at(&level->header, cursor->order);
     if (level->bytes == NULL && cursor->marks == NULL) {

@@ -141,7 +141,7 @@ static bool scan_batch(struct gb_name_spool *spool, struct gb_name_batch *batch,
 
 void gb_name_spool_scan(struct gb_name_spool *spool, struct gb_collection_scan scan)
 {
-    struct name_spool_window window = {0};
+    struct name_spool_window window = {};
     struct gb_name_batch *batch = spool->batches;
     while (batch != NULL && scan_batch(spool, batch, &window, &scan)) {
         batch = batch->next;

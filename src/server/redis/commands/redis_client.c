@@ -265,5 +265,5 @@ const struct gb_redis_command gb_redis_client_commands[] = {
     {"readwrite", run_read_mode, 1, 0, GB_REDIS_NO_KEY, 0},
     {"reset", run_reset, 1, ANYONE | GB_REDIS_NOT_QUEUED, GB_REDIS_NO_KEY, 0},
     {"select", run_select, 2, 0, GB_REDIS_NO_KEY, 0},
-    {0},
+    {},
 };

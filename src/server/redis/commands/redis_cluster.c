@@ -157,7 +157,7 @@ static bool next_range(const struct shard_layout *layout, unsigned shard, struct
 static unsigned count_ranges(const struct shard_layout *layout, unsigned shard)
 {
     unsigned count = 0;
-    for (struct shard_range range = {0}; next_range(layout, shard, &range);) {
+    for (struct shard_range range = {}; next_range(layout, shard, &range);) {
         count++;
     }
     return count;
@@ -170,7 +170,7 @@ static void reply_endpoint(struct gb_redis_call *call, const struct gb_redis_ser
     gb_reply_array(call, 4);
     gb_reply_text(call, server->host);
     gb_reply_integer(call, server->port);
-    gb_reply_text(call, gb_redis_server_id(server, (char[GB_REDIS_ID_BYTES]){0}));
+    gb_reply_text(call, gb_redis_server_id(server, (char[GB_REDIS_ID_BYTES]){}));
     gb_reply_map(call, 0);
 }
 
@@ -182,7 +182,7 @@ static void run_slots(struct gb_redis_call *call)
         return;
     }
     gb_reply_array(call, count_ranges(&layout, ANY_SHARD));
-    for (struct shard_range range = {0}; next_range(&layout, ANY_SHARD, &range);) {
+    for (struct shard_range range = {}; next_range(&layout, ANY_SHARD, &range);) {
         gb_reply_array(call, 3 + layout.count - layout.shards);
         gb_reply_integer(call, range.first);
         gb_reply_integer(call, range.end - 1);
@@ -224,7 +224,7 @@ static void run_shards(struct gb_redis_call *call)
         gb_reply_map(call, 2);
         gb_reply_text(call, "slots");
         gb_reply_array(call, 2 * (uint64_t)count_ranges(&layout, shard));
-        for (struct shard_range range = {0}; next_range(&layout, shard, &range);) {
+        for (struct shard_range range = {}; next_range(&layout, shard, &range);) {
             gb_reply_integer(call, range.first);
             gb_reply_integer(call, range.end - 1);
         }
@@ -250,8 +250,8 @@ struct cluster_reply_text {
     size_t len;
 };
 
-__attribute__((format(printf, 2, 3))) static void print(struct cluster_reply_text *text,
-                                                        const char *format, ...)
+[[gnu::format(printf, 2, 3)]] static void print(struct cluster_reply_text *text, const char *format,
+                                                ...)
 {
     va_list arguments;
     va_start(arguments, format);
@@ -272,7 +272,7 @@ static void print_node(struct cluster_reply_text *text, const struct shard_layou
           i + 1 == layout->own ? "myself," : "", is_master ? "master" : "slave");
     print(text, "%s 0 0 %" PRIu64 " connected",
           is_master ? "-" : gb_redis_server_id(layout->servers, id), layout->epoch);
-    for (struct shard_range range = {0}; is_master && next_range(layout, i, &range);) {
+    for (struct shard_range range = {}; is_master && next_range(layout, i, &range);) {
         print(text, " %u", range.first);
         if (range.end > range.first + 1) {
             print(text, "-%u", range.end - 1);
@@ -349,11 +349,11 @@ const struct gb_redis_command gb_redis_cluster_commands[] = {
     {"cluster|nodes", run_nodes, 2, 0, GB_REDIS_NO_KEY, 0},
     {"cluster|shards", run_shards, 2, 0, GB_REDIS_NO_KEY, 0},
     {"cluster|slots", run_slots, 2, 0, GB_REDIS_NO_KEY, 0},
-    {0},
+    {},
 };
 
 /* Takes the place of the table above if the server does not speak the Redis Cluster protocol. */
 const struct gb_redis_command gb_redis_no_cluster_commands[] = {
     {"cluster", run_disabled, -2, GB_REDIS_NO_SCRIPT, GB_REDIS_NO_KEY, 0},
-    {0},
+    {},
 };

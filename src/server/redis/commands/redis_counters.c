@@ -1,5 +1,6 @@
 /* The commands that add to a number in a string or in a field of a hash. */
 #include <math.h>
+#include <stdckdint.h>
 
 #include "server/redis/collection/collection.h"
 #include "server/redis/commands/commands.h"
@@ -63,7 +64,7 @@ static void run_add_integer(struct gb_redis_call *call)
     if (call->argc > 2 && !gb_redis_arg_integer(call, call->argc - 1, &amount)) {
         return;
     }
-    if (__builtin_mul_overflow(amount, call->command->variant, &amount)) {
+    if (ckd_mul(&amount, amount, call->command->variant)) {
         gb_reply_error(call, "ERR decrement would overflow");
         return;
     }
@@ -73,7 +74,7 @@ static void run_add_integer(struct gb_redis_call *call)
     if (!gb_resp_parse_integer(counter.text, &number)) {
         gb_reply_error(call, counter.is_field ? "ERR hash value is not an integer"
                                               : GB_REDIS_NOT_INTEGER);
-    } else if (__builtin_add_overflow(number, amount, &number)) {
+    } else if (ckd_add(&number, number, amount)) {
         gb_reply_error(call, "ERR increment or decrement would overflow");
     } else if (write_counter(call, &counter, gb_resp_format_integer(counter.buffer, number))) {
         gb_reply_integer(call, number);
@@ -113,5 +114,5 @@ const struct gb_redis_command gb_redis_counter_commands[] = {
     {"incr", run_add_integer, 2, GB_REDIS_CREATES, GB_REDIS_ONE_KEY, 1},
     {"incrby", run_add_integer, 3, GB_REDIS_CREATES, GB_REDIS_ONE_KEY, 1},
     {"incrbyfloat", run_add_decimal, 3, GB_REDIS_CREATES, GB_REDIS_ONE_KEY, 0},
-    {0},
+    {},
 };

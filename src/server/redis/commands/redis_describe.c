@@ -132,5 +132,5 @@ const struct gb_redis_command gb_redis_describe_commands[] = {
     {"command|getkeys", run_getkeys, -3, 0, GB_REDIS_NO_KEY, 0},
     {"command|info", run_info, -2, 0, GB_REDIS_NO_KEY, 0},
     {"command|list", run_list, -2, 0, GB_REDIS_NO_KEY, 0},
-    {0},
+    {},
 };

@@ -79,5 +79,5 @@ static void run_flush(struct gb_redis_call *call)
 const struct gb_redis_command gb_redis_flush_commands[] = {
     {"flushall", run_flush, -1, GB_REDIS_WRITES, GB_REDIS_NO_KEY, ALL_DATABASES},
     {"flushdb", run_flush, -1, GB_REDIS_WRITES, GB_REDIS_NO_KEY, ONE_DATABASE},
-    {0},
+    {},
 };

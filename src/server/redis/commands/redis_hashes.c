@@ -43,7 +43,7 @@ static void sort_by_serial(uint16_t *order, const struct gb_member *fields, size
         bits |= fields[i].position;
     }
     for (unsigned shift = 0; (uint64_t)bits >> shift != 0; shift += 8) {
-        uint16_t starts[257] = {0};
+        uint16_t starts[257] = {};
         uint16_t before[GB_LARGE_ORDERED_FIELDS];
         memcpy(before, order, count * sizeof(*order));
         for (size_t i = 0; i < count; i++) {
@@ -87,7 +87,7 @@ static void run_list(struct gb_redis_call *call)
     } else {
         gb_reply_array(call, hash.count);
     }
-    uint16_t order[GB_LARGE_ORDERED_FIELDS] = {0};
+    uint16_t order[GB_LARGE_ORDERED_FIELDS] = {};
     const struct gb_member *ordered = order_fields(&hash, order);
     for (size_t i = 0; i < hash.count && gb_txn_is_running(call->txn); i++) {
         const struct gb_member field =
@@ -108,5 +108,5 @@ const struct gb_redis_command gb_redis_hash_commands[] = {
     {"hset", run_hset, -4, GB_REDIS_CREATES, GB_REDIS_ONE_KEY, HSET},
     {"hsetnx", run_hset, 4, GB_REDIS_CREATES, GB_REDIS_ONE_KEY, HSETNX},
     {"hvals", run_list, 2, GB_REDIS_READS, GB_REDIS_ONE_KEY, VALUES},
-    {0},
+    {},
 };

@@ -25,8 +25,7 @@ struct info_report {
     char text[REPORT_BYTES];
 };
 
-__attribute__((format(printf, 2, 3))) static void print(struct info_report *report,
-                                                        const char *format, ...)
+[[gnu::format(printf, 2, 3)]] static void print(struct info_report *report, const char *format, ...)
 {
     va_list arguments;
     va_start(arguments, format);
@@ -175,7 +174,7 @@ static void print_replication(struct info_report *report)
 
 static void print_cpu(struct info_report *report)
 {
-    struct rusage usage = {0};
+    struct rusage usage = {};
     (void)getrusage(RUSAGE_SELF, &usage);
     print(report, "used_cpu_sys:%ld.%06ld\r\nused_cpu_user:%ld.%06ld\r\n", usage.ru_stime.tv_sec,
           usage.ru_stime.tv_usec, usage.ru_utime.tv_sec, usage.ru_utime.tv_usec);
@@ -405,5 +404,5 @@ const struct gb_redis_command gb_redis_info_commands[] = {
     {"slowlog|len", run_zero, 2, 0, GB_REDIS_NO_KEY, 0},
     {"slowlog|reset", gb_reply_ok, 2, 0, GB_REDIS_NO_KEY, 0},
     {"time", run_time, 1, 0, GB_REDIS_NO_KEY, 0},
-    {0},
+    {},
 };

@@ -143,7 +143,7 @@ static bool copy_object(struct gb_redis_call *call, const struct gb_redis_key *f
     if (gb_parts_slots(from->object.marks, from->object.flags) != 0) {
         return gb_collection_copy(call, from->object.marks & GB_REDIS_ZSET, to, use);
     }
-    gb_txn_put(txn, to, gb_txn_patch(txn, from->handle, 0, &(struct gb_bytes){0}), &from->object);
+    gb_txn_put(txn, to, gb_txn_patch(txn, from->handle, 0, &(struct gb_bytes){}), &from->object);
     return true;
 }
 
@@ -222,5 +222,5 @@ const struct gb_redis_command gb_redis_key_commands[] = {
     {"ttl", run_ttl, 2, GB_REDIS_READS, GB_REDIS_ONE_KEY, GB_REDIS_IN_S},
     {"type", run_type, 2, GB_REDIS_READS, GB_REDIS_ONE_KEY, 0},
     {"unlink", run_visit, -2, GB_REDIS_WRITES, GB_REDIS_ALL_KEYS, DELETE},
-    {0},
+    {},
 };

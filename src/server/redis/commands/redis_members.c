@@ -100,5 +100,5 @@ const struct gb_redis_command gb_redis_member_commands[] = {
     {"zmscore", run_value, -3, GB_REDIS_READS, GB_REDIS_ONE_KEY, GB_REDIS_ZSET},
     {"zrem", run_remove, -3, GB_REDIS_WRITES, GB_REDIS_ONE_KEY, GB_REDIS_ZSET},
     {"zscore", run_value, 3, GB_REDIS_READS, GB_REDIS_ONE_KEY, GB_REDIS_ZSET},
-    {0},
+    {},
 };

@@ -70,7 +70,7 @@ static void run_watch(struct gb_redis_call *call)
 static bool are_watches_unchanged(struct gb_redis_call *call, uint64_t watched_bytes)
 {
     const struct gb_bytes watches = {.kind = GB_BYTES_SPOOLED, .buffer = &call->peer->watches};
-    struct watched_key then = {0};
+    struct watched_key then = {};
     for (uint64_t at = 0; at < watched_bytes && gb_txn_trim(call->txn);
          at += sizeof(then) + then.key_len) {
         unsigned char name[GOBLIN_KEY_MAX];
@@ -79,7 +79,7 @@ static bool are_watches_unchanged(struct gb_redis_call *call, uint64_t watched_b
         gb_txn_copy(call->txn, &watches, at + sizeof(then), name, len);
         struct gb_txn_key *key = gb_txn_open(call->txn, (struct goblin_slice){name, len});
         const struct watched_key now =
-            key != NULL ? describe(call->txn, key) : (struct watched_key){0};
+            key != NULL ? describe(call->txn, key) : (struct watched_key){};
         if (now.version == GB_TXN_PENDING_VERSION || memcmp(&now, &then, sizeof(now)) != 0) {
             return false;
         }
@@ -109,7 +109,7 @@ static void run_discard(struct gb_redis_call *call)
         gb_reply_error(call, "ERR DISCARD without MULTI");
         return;
     }
-    call->client->multi = (struct gb_redis_multi){0};
+    call->client->multi = (struct gb_redis_multi){};
     gb_reply_ok(call);
 }
 
@@ -120,7 +120,7 @@ static void run_exec(struct gb_redis_call *call)
         gb_reply_error(call, "ERR EXEC without MULTI");
         return;
     }
-    call->client->multi = (struct gb_redis_multi){0};
+    call->client->multi = (struct gb_redis_multi){};
     if (multi.state == GB_REDIS_MULTI_SPOILED) {
         gb_reply_error(call, "EXECABORT Transaction discarded because of previous errors.");
         return;
@@ -132,7 +132,7 @@ static void run_exec(struct gb_redis_call *call)
     gb_reply_array(call, multi.count);
     struct gb_redis_call queued = *call;
     queued.origin = GB_REDIS_FROM_MULTI;
-    queued.heap = (struct gb_txn_heap){0};
+    queued.heap = (struct gb_txn_heap){};
     for (uint64_t offset = 0; offset < multi.queued_bytes && gb_txn_trim(call->txn);) {
         if (gb_redis_load(&queued, &offset)) {
             enum gb_redis_match match = gb_redis_table_match(&queued);
@@ -147,7 +147,7 @@ void gb_redis_multi_note_failure(struct gb_redis_client *client,
                                  const struct gb_redis_command *command)
 {
     if (command != NULL && command->run == run_exec) {
-        client->multi = (struct gb_redis_multi){0};
+        client->multi = (struct gb_redis_multi){};
     } else if (client->multi.state == GB_REDIS_MULTI_OPEN) {
         client->multi.state = GB_REDIS_MULTI_SPOILED;
         client->multi.queued_bytes = 0;
@@ -201,7 +201,7 @@ static bool route(struct gb_redis_call *call, bool is_queued)
 {
     struct gb_redis_multi *multi = &call->client->multi;
     const bool is_exec = call->command->run == run_exec && multi->state == GB_REDIS_MULTI_OPEN;
-    struct gb_redis_needs needs = is_exec ? multi->needs : (struct gb_redis_needs){0};
+    struct gb_redis_needs needs = is_exec ? multi->needs : (struct gb_redis_needs){};
     gb_redis_route_add(&needs, call);
     if ((call->command->flags & (GB_REDIS_READS | GB_REDIS_WRITES | GB_REDIS_COUNTED_KEYS)) != 0) {
         call->client->uses_keys = true;
@@ -263,5 +263,5 @@ const struct gb_redis_command gb_redis_multi_commands[] = {
     {"multi", run_multi, 1, AT_ONCE, GB_REDIS_NO_KEY, 0},
     {"unwatch", run_unwatch, 1, GB_REDIS_NO_SCRIPT, GB_REDIS_NO_KEY, 0},
     {"watch", run_watch, -2, AT_ONCE, GB_REDIS_ALL_KEYS, 0},
-    {0},
+    {},
 };

@@ -144,7 +144,7 @@ static void reply_reversed(struct zset_range *range, size_t start, size_t end)
 {
     struct gb_txn *txn = range->zset.call->txn;
     for (size_t page = PAGE_MEMBERS; start < end && gb_txn_is_running(txn);) {
-        struct gb_txn_heap heap = {0};
+        struct gb_txn_heap heap = {};
         const size_t wanted = gb_min(page, end - start);
         size_t count = wanted;
         const struct gb_member *members =
@@ -210,5 +210,5 @@ const struct gb_redis_command gb_redis_range_commands[] = {
     {"zremrangebyscore", run_remove, 4, GB_REDIS_WRITES, GB_REDIS_ONE_KEY, BY_SCORE},
     {"zrevrange", run_list, -4, GB_REDIS_READS, GB_REDIS_ONE_KEY, REVERSED},
     {"zrevrangebyscore", run_list, -4, GB_REDIS_READS, GB_REDIS_ONE_KEY, BY_SCORE | REVERSED},
-    {0},
+    {},
 };

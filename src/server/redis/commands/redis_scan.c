@@ -58,8 +58,7 @@ static bool parse_cursor(struct scan_listing *listing, struct gb_redis_call *cal
     memcpy(text, call->argv[i].data, gb_min(len, sizeof(text) - 1));
     errno = 0;
     listing->walk.cursor = strtoull(text, &end, 10);
-    bool is_negative =
-        text[0] == '-' && gb_resp_parse_integer(gb_redis_arg(call, i), &(int64_t){0});
+    bool is_negative = text[0] == '-' && gb_resp_parse_integer(gb_redis_arg(call, i), &(int64_t){});
     if (len == 0 || (size_t)(end - text) != len || errno != 0 || is_negative) {
         return gb_reply_error(call, "ERR invalid cursor");
     }
@@ -331,5 +330,5 @@ const struct gb_redis_command gb_redis_scan_commands[] = {
     {"scan", run_scan, -2, GB_REDIS_READS, GB_REDIS_NO_KEY, GB_REDIS_STRING},
     {"sscan", run_scan_members, -3, GB_REDIS_READS, GB_REDIS_ONE_KEY, GB_REDIS_SET},
     {"zscan", run_scan_members, -3, GB_REDIS_READS, GB_REDIS_ONE_KEY, GB_REDIS_ZSET},
-    {0},
+    {},
 };

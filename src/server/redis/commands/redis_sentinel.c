@@ -263,10 +263,10 @@ const struct gb_redis_command gb_redis_sentinel_commands[] = {
     COMMAND("replicas", run_list_servers, 3, REPLICA),
     COMMAND("sentinels", run_list_servers, 3, SENTINEL),
     COMMAND("slaves", run_list_servers, 3, REPLICA),
-    {0},
+    {},
 };
 
 const struct gb_redis_command gb_redis_role_commands[] = {
     {"role", run_role, 1, GB_REDIS_NO_SCRIPT, GB_REDIS_NO_KEY, 0},
-    {0},
+    {},
 };

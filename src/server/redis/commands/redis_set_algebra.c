@@ -351,5 +351,5 @@ const struct gb_redis_command gb_redis_set_algebra_commands[] = {
     {"sinterstore", run_store, -3, GB_REDIS_CREATES, GB_REDIS_ALL_KEYS, INTERSECTION},
     {"sunion", run_list, -2, GB_REDIS_READS, GB_REDIS_ALL_KEYS, UNION},
     {"sunionstore", run_store, -3, GB_REDIS_CREATES, GB_REDIS_ALL_KEYS, UNION},
-    {0},
+    {},
 };

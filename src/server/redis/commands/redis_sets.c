@@ -143,5 +143,5 @@ const struct gb_redis_command gb_redis_set_commands[] = {
     {"smembers", run_smembers, 2, GB_REDIS_READS, GB_REDIS_ONE_KEY, 0},
     {"smove", run_smove, 4, GB_REDIS_CREATES, GB_REDIS_TWO_KEYS, 0},
     {"spop", run_spop, -2, GB_REDIS_WRITES, GB_REDIS_ONE_KEY, 0},
-    {0},
+    {},
 };

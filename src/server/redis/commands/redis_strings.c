@@ -47,8 +47,8 @@ static bool parse_time(struct gb_redis_call *call, const struct options *options
 
 static void set_string(struct gb_redis_call *call, const struct options *options)
 {
-    struct gb_txn_object like = {0};
-    struct gb_redis_key key = {0};
+    struct gb_txn_object like = {};
+    struct gb_redis_key key = {};
     if (!parse_time(call, options, &like.expires_ms)) {
         return;
     }
@@ -113,8 +113,7 @@ static void run_mset(struct gb_redis_call *call)
         }
     }
     for (size_t i = 1; i < call->argc && gb_txn_trim(call->txn); i += 2) {
-        gb_txn_put(call->txn, gb_redis_open(call, i), call->argv[i + 1],
-                   &(struct gb_txn_object){0});
+        gb_txn_put(call->txn, gb_redis_open(call, i), call->argv[i + 1], &(struct gb_txn_object){});
     }
     if (if_absent) {
         gb_reply_integer(call, 1);
@@ -233,7 +232,7 @@ static void run_append(struct gb_redis_call *call)
 
 static void run_setrange(struct gb_redis_call *call)
 {
-    struct gb_redis_key key = {0};
+    struct gb_redis_key key = {};
     int64_t offset = 0;
     if (!gb_redis_arg_integer(call, 2, &offset)) {
         return;
@@ -271,5 +270,5 @@ const struct gb_redis_command gb_redis_string_commands[] = {
     {"setrange", run_setrange, 4, GB_REDIS_CREATES, {1, 1, 1, 2}, 0},
     {"strlen", run_strlen, 2, GB_REDIS_READS, GB_REDIS_ONE_KEY, 0},
     {"substr", run_getrange, 4, GB_REDIS_READS, GB_REDIS_ONE_KEY, 0},
-    {0},
+    {},
 };

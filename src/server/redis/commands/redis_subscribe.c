@@ -206,7 +206,7 @@ static void run_unsubscribe(struct gb_redis_call *call)
         }
     }
     if (call->argc == 1 && call->peer->subscriptions->count == before.count) {
-        confirm(call, (struct goblin_slice){0});
+        confirm(call, (struct goblin_slice){});
     }
 }
 
@@ -215,7 +215,7 @@ const struct gb_redis_command gb_redis_subscribe_commands[] = {
     {"punsubscribe", run_unsubscribe, -1, GB_REDIS_NO_SCRIPT, GB_REDIS_NO_KEY, PATTERN},
     {"subscribe", run_subscribe, -2, GB_REDIS_NO_SCRIPT, GB_REDIS_NO_KEY, CHANNEL},
     {"unsubscribe", run_unsubscribe, -1, GB_REDIS_NO_SCRIPT, GB_REDIS_NO_KEY, CHANNEL},
-    {0},
+    {},
 };
 
 /* ---- events --------------------------------------------------------------------------------- */

@@ -91,7 +91,7 @@ static bool count_standalone(struct gb_redis_call *call, struct copies wanted, s
  * 1. */
 static struct copies count_copies(const struct gb_kv_status *status, uint64_t index)
 {
-    struct copies copies = {0};
+    struct copies copies = {};
     int64_t voters = 0;
     int64_t absent_voters = 0;
     for (unsigned i = 0; i < status->members.count; i++) {
@@ -157,8 +157,8 @@ static bool has_time_left(struct gb_redis_wait *wait, int64_t timeout_ms)
 
 static void run_wait(struct gb_redis_call *call)
 {
-    struct copies wanted = {0};
-    struct copies copies = {0};
+    struct copies wanted = {};
+    struct copies copies = {};
     int64_t timeout_ms = 0;
     if (!parse_arguments(call, &wanted, &timeout_ms)) {
         return;
@@ -212,5 +212,5 @@ void gb_redis_wait_continue(struct gb_redis_peer *peer, struct gb_txn *txn)
 const struct gb_redis_command gb_redis_wait_commands[] = {
     {"wait", run_wait, 3, 0, GB_REDIS_NO_KEY, WAIT},
     {"waitaof", run_wait, 4, 0, GB_REDIS_NO_KEY, WAITAOF},
-    {0},
+    {},
 };

@@ -32,7 +32,7 @@ static bool parse_zadd(struct gb_redis_call *call, unsigned *options, size_t *fi
         return gb_reply_error(call, "ERR INCR option supports a single increment-element pair");
     }
     for (size_t i = *first; i < call->argc; i += 2) {
-        if (!gb_resp_parse_score(gb_redis_arg(call, i), &(double){0})) {
+        if (!gb_resp_parse_score(gb_redis_arg(call, i), &(double){})) {
             return gb_reply_error(call, GB_REDIS_NOT_FLOAT);
         }
     }
@@ -136,5 +136,5 @@ const struct gb_redis_command gb_redis_zset_commands[] = {
     {"zincrby", run_zadd, 4, GB_REDIS_CREATES, GB_REDIS_ONE_KEY, INCR},
     {"zrank", run_zrank, -3, GB_REDIS_READS, GB_REDIS_ONE_KEY, ASCENDING},
     {"zrevrank", run_zrank, -3, GB_REDIS_READS, GB_REDIS_ONE_KEY, DESCENDING},
-    {0},
+    {},
 };

@@ -63,7 +63,7 @@ struct chunk {
     struct cached_block blocks[CHUNK_BLOCKS];
 };
 
-_Static_assert(sizeof(struct chunk) <= BLOCK_BYTES / 2, "the headers take the place of one block");
+static_assert(sizeof(struct chunk) <= BLOCK_BYTES / 2, "the headers take the place of one block");
 
 /* `lock` guards the members after it. No other lock is taken while it is held. */
 struct gb_block_cache {

@@ -1,4 +1,5 @@
 /* Reads the arguments of a call, and maps its keys to those of the store. */
+#include <stdckdint.h>
 #include <strings.h>
 
 #include "base/clear_note.h"
@@ -55,9 +56,8 @@ bool gb_redis_arg_expiry(struct gb_redis_call *call, size_t i, enum gb_redis_tim
     if (unit >= GB_REDIS_AT_S) {
         gb_txn_note_wall_time(call->txn);
     }
-    if (time < min ||
-        __builtin_mul_overflow(time, (unit & GB_REDIS_IN_MS) != 0 ? 1 : 1000, &time) ||
-        __builtin_add_overflow(time, unit >= GB_REDIS_AT_S ? 0 : gb_txn_now_ms(call->txn), at_ms)) {
+    if (time < min || ckd_mul(&time, time, (unit & GB_REDIS_IN_MS) != 0 ? 1 : 1000) ||
+        ckd_add(at_ms, time, unit >= GB_REDIS_AT_S ? 0 : gb_txn_now_ms(call->txn))) {
         return gb_reply_error(call, "ERR invalid expire time in '%s' command", call->command->name);
     }
     return true;

@@ -45,7 +45,7 @@ void gb_reply_clear(struct gb_redis_reply *reply)
     }
     reply->last_miss = NULL;
     gb_spoolbuf_clear(&reply->text);
-    reply->reads = (struct gb_reply_reads){0};
+    reply->reads = (struct gb_reply_reads){};
 }
 
 const char *gb_reply_explain(int error)

@@ -77,8 +77,8 @@ void gb_reply_move(struct gb_redis_call *call, struct gb_redis_reply *from);
 /* Writes a type byte and a text, with blanks for its line breaks. */
 void gb_reply_line(struct gb_redis_call *call, char type, struct goblin_slice text);
 /* The text starts with a code such as ERR. Returns false. */
-__attribute__((format(printf, 2, 3))) bool gb_reply_error(struct gb_redis_call *call,
-                                                          const char *format, ...);
+[[gnu::format(printf, 2, 3)]] bool gb_reply_error(struct gb_redis_call *call, const char *format,
+                                                  ...);
 bool gb_reply_wrong_arity(struct gb_redis_call *call);
 void gb_reply_status(struct gb_redis_call *call, const char *text);
 void gb_reply_ok(struct gb_redis_call *call);

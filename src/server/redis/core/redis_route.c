@@ -62,7 +62,7 @@ struct gb_redis_server gb_redis_server_at(const char *address)
 struct gb_redis_server gb_redis_own_server(const struct gb_redis_call *call)
 {
     struct gb_redis_server server = gb_redis_server_at(call->redis->address);
-    struct sockaddr_storage local = {0};
+    struct sockaddr_storage local = {};
     socklen_t len = sizeof(local);
     if (server.host[0] == '\0' &&
         (getsockname(gb_conn_fd(call->peer->conn), (struct sockaddr *)&local, &len) != 0 ||
@@ -363,7 +363,7 @@ bool gb_redis_route_admit(struct gb_redis_call *call, struct gb_redis_needs need
 /* Checks a command that a script calls. The script is already running, so it gets no redirect. */
 bool gb_redis_route_admit_inner(struct gb_redis_call *call)
 {
-    struct gb_redis_needs needs = {0};
+    struct gb_redis_needs needs = {};
     gb_redis_route_add(&needs, call);
     if (needs.slots == GB_REDIS_MANY_SLOTS) {
         return gb_reply_error(

@@ -76,7 +76,7 @@ static int load_map(struct gb_slot_map **out, const char *path, struct goblin_er
 /* Returns the record that lists all owned slots. */
 static struct gb_slot_record describe_map(const struct gb_slot_manager *manager)
 {
-    struct gb_slot_record record = {manager->map->generation, gb_slots_hash(manager->map), {0}};
+    struct gb_slot_record record = {manager->map->generation, gb_slots_hash(manager->map), {}};
     for (unsigned slot = 0; slot < GB_SLOTS; slot++) {
         if (manager->map->owners[slot] == manager->own) {
             record.kept[slot / 64] |= UINT64_C(1) << slot % 64;
@@ -319,7 +319,7 @@ int gb_slot_manager_start(struct gb_slot_manager *manager, struct gb_loop *loop,
 
 void gb_slot_manager_reload(struct gb_slot_manager *manager)
 {
-    struct goblin_error error = {{0}};
+    struct goblin_error error = {};
     struct gb_slot_map *map = NULL;
     const struct gb_slot_record last = describe_served(manager);
     int rc = load_map(&map, manager->path, &error);

@@ -22,7 +22,7 @@ struct gb_redis_scripts {
 
 void gb_script_hash(struct goblin_slice bytes, char sha[GB_SCRIPT_SHA_BYTES])
 {
-    unsigned char digest[GB_SCRIPT_SHA_BYTES / 2] = {0};
+    unsigned char digest[GB_SCRIPT_SHA_BYTES / 2] = {};
     (void)gnutls_hash_fast(GNUTLS_DIG_SHA1, bytes.data, bytes.len, digest);
     for (size_t i = 0; i < sizeof(digest); i++) {
         sha[2 * i] = "0123456789abcdef"[digest[i] >> 4];

@@ -206,5 +206,5 @@ const struct gb_redis_command gb_redis_script_commands[] = {
     {"script|exists", run_exists, -3, GB_REDIS_NO_SCRIPT, GB_REDIS_NO_KEY, 0},
     {"script|flush", run_flush, -2, GB_REDIS_NO_SCRIPT, GB_REDIS_NO_KEY, 0},
     {"script|load", run_load, 3, GB_REDIS_NO_SCRIPT, GB_REDIS_NO_KEY, 0},
-    {0},
+    {},
 };

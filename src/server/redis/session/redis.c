@@ -24,7 +24,7 @@ static int fail_no_memory(struct goblin_error *error)
 
 static void build_table(struct gb_redis *redis)
 {
-    static const struct gb_redis_command none[] = {{0}};
+    static const struct gb_redis_command none[] = {{}};
     const struct gb_redis_options *options = &redis->options;
     const bool is_sentinel = options->is_node && !options->speaks_cluster;
     const struct gb_redis_command *const tables[] = {
@@ -270,7 +270,7 @@ static void reload_files(struct gb_loop *loop, void *state)
 {
     struct gb_redis_loop *redis_loop = state;
     struct gb_redis *redis = redis_loop->redis;
-    struct goblin_error error = {{0}};
+    struct goblin_error error = {};
     if (loop->number == 0) {
         (void)pthread_mutex_lock(&redis->passwords_lock);
         gb_passwords_reload(&redis->passwords, redis->options.auth_file, loop->log,

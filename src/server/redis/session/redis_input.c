@@ -143,7 +143,7 @@ static bool await_rest(struct gb_redis_session *session, size_t used)
         return false;
     }
     gb_conn_want(session->peer.conn, needed);
-    session->incoming = (struct gb_redis_incoming){0};
+    session->incoming = (struct gb_redis_incoming){};
     return true;
 }
 
@@ -170,7 +170,7 @@ static void hint_keys(struct gb_redis_session *session, struct goblin_slice inpu
     for (unsigned commands = 0;
          commands < HINTED_KEYS && count < GB_ARRAY_LEN(keys) && used <= GOBLIN_KEY_MAX;
          commands++) {
-        struct gb_resp_scanner scanner = {0};
+        struct gb_resp_scanner scanner = {};
         if (gb_resp_scan(&scanner, input, &scan) != GB_RESP_DONE || scanner.begun < 2) {
             break;
         }
@@ -264,5 +264,5 @@ void gb_redis_input_reset(struct gb_redis_session *session)
     }
     shorten(&session->peer.input, session->client.multi.queued_bytes);
     shorten(&session->peer.watches, session->client.multi.watched_bytes);
-    session->incoming = (struct gb_redis_incoming){0};
+    session->incoming = (struct gb_redis_incoming){};
 }

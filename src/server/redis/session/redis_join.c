@@ -33,7 +33,7 @@ static struct goblin_slice skip(struct goblin_slice input, size_t len)
  * so it matches no command. */
 static size_t scan_command(struct goblin_slice input, struct goblin_slice *name)
 {
-    struct gb_resp_scanner scanner = {0};
+    struct gb_resp_scanner scanner = {};
     struct gb_resp_scan scan = {.bulk_max = input.len};
     if (input.len == 0 || gb_resp_scan(&scanner, input, &scan) != GB_RESP_DONE ||
         scanner.count == 0) {
@@ -80,7 +80,7 @@ static void run_command(struct gb_redis_session *session)
     struct gb_redis_joined *joined = &session->joined;
     const struct gb_redis_multi before = session->client.multi;
     const struct goblin_slice input = skip(joined->input, joined->used_bytes);
-    const size_t len = scan_command(input, &(struct goblin_slice){0});
+    const size_t len = scan_command(input, &(struct goblin_slice){});
     /* EXEC expects the queued commands of its MULTI before it in the peer's input. They precede it
      * in the buffer too, so a temporary peer gets that range as its input. */
     const uintptr_t start = (uintptr_t)input.data - before.queued_bytes;
@@ -97,7 +97,7 @@ static void run_command(struct gb_redis_session *session)
     struct gb_redis_record record = {.begun_ns = session->record.begun_ns};
     const struct gb_reply_mark mark = gb_reply_mark(&session->reply);
     GB_ASSERT(len > 0 && before.queued_bytes <= joined->used_bytes);
-    session->reply.reads = (struct gb_reply_reads){0};
+    session->reply.reads = (struct gb_reply_reads){};
     if (gb_redis_load(&call, &(uint64_t){before.queued_bytes})) {
         gb_redis_multi_submit(&call);
         gb_redis_record_call(&record, &call, before.count);
@@ -152,7 +152,7 @@ size_t gb_redis_join_end(struct gb_redis_session *session)
         memcpy(&record, joined->records.tail + i * sizeof(record), sizeof(record));
         if (!gb_txn_is_running(&session->txn)) {
             record.outcome = GB_REDIS_REFUSED;
-            record.reads = (struct gb_reply_reads){0}; /* its misses are freed with the reply */
+            record.reads = (struct gb_reply_reads){}; /* its misses are freed with the reply */
         }
         gb_redis_record_count(session, &record);
     }

@@ -212,7 +212,7 @@ static void send_value(struct gb_redis_session *session, struct gb_reply_value *
                 [TAG_BEGUN_NS] = session->record.begun_ns,
                 [TAG_PROTOCOL] = session->client.protocol},
     };
-    if (gb_suspects_find(context->suspects, request.key, &(uint64_t){0})) {
+    if (gb_suspects_find(context->suspects, request.key, &(uint64_t){})) {
         request.withhold_bytes = UINT64_MAX;
     }
     value->pin = NULL;
@@ -256,7 +256,7 @@ void gb_redis_output_begin(struct gb_redis_session *session)
     if (gb_spoolbuf_len(&session->reply.text) == 0 && session->reply.first != NULL) {
         return; /* on_body records it */
     }
-    gb_redis_record_reply(record, &session->reply, (struct gb_reply_mark){0});
+    gb_redis_record_reply(record, &session->reply, (struct gb_reply_mark){});
     gb_redis_record_count(session, record);
 }
 

@@ -179,7 +179,7 @@ static bool advance(struct gb_redis_session *session, struct goblin_slice next)
         const uint64_t begun_ns = start_timer(session);
         session->record =
             (struct gb_redis_record){.begun_ns = begun_ns, .key = {session->logged_key, 0}};
-        session->peer.cutoff = (struct gb_origin_cutoff){0};
+        session->peer.cutoff = (struct gb_origin_cutoff){};
         session->peer.wait.until_ms = 0;
         session->joined.input = next;
         const uint64_t received = gb_conn_bytes_in(session->peer.conn);
@@ -272,7 +272,7 @@ static void on_free(struct gb_conn *conn)
     struct gb_redis_session *session = gb_conn_state(conn);
     gb_redis_flush_leave(session);
     gb_redis_free_subscriptions(&session->peer);
-    session->client.multi = (struct gb_redis_multi){0};
+    session->client.multi = (struct gb_redis_multi){};
     gb_redis_input_reset(session);
     release_reply(session);
     gb_spoolbuf_clear(&session->redis_loop->spare_text);

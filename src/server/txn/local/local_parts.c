@@ -38,7 +38,7 @@ void gb_txn_use_changed(struct gb_txn *txn, const struct gb_txn_key *key)
     if (txn->loop->context->mode == GOBLIN_MODE_STORE || key->write != GB_TXN_PUT ||
         key->order == GB_TXN_USUAL || key->seen != GB_TXN_PRESENT ||
         goblin_stat(store, name, &info) != GOBLIN_OK ||
-        goblin_peek(store, name, info.version, 0, (struct iovec){0}, GOBLIN_GET_AUXILIARY) !=
+        goblin_peek(store, name, info.version, 0, (struct iovec){}, GOBLIN_GET_AUXILIARY) !=
             GOBLIN_OK) {
         return;
     }

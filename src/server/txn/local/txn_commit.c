@@ -215,7 +215,7 @@ static void commit_on_loop(struct gb_txn *txn, struct commit_plan *plan,
 /* Writes the first `count` keys of the plan as one atomic batch. */
 static void write_batch(struct gb_txn *txn, struct commit_plan *plan, size_t count)
 {
-    struct gb_txn_heap heap = {0};
+    struct gb_txn_heap heap = {};
     struct goblin_change few_changes[GOBLIN_BATCH_SHORT_MAX];
     struct goblin_put_options few_options[GOBLIN_BATCH_SHORT_MAX];
     struct goblin_change *changes = few_changes;

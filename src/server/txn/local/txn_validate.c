@@ -53,7 +53,7 @@ void gb_txn_save_reads(struct gb_txn *txn)
 static bool validate_old_reads(struct gb_txn *txn)
 {
     const struct gb_bytes reads = {.kind = GB_BYTES_SPOOLED, .buffer = &txn->old_reads};
-    struct observation then = {0};
+    struct observation then = {};
     for (uint64_t at = 0; at < gb_spoolbuf_len(reads.buffer); at += sizeof(then) + then.name_len) {
         unsigned char name[GOBLIN_KEY_MAX];
         gb_txn_copy(txn, &reads, at, &then, sizeof(then));

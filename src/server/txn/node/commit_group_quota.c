@@ -48,7 +48,7 @@ static const struct goblin_info *find_before(struct gb_commit_group *group,
 static void count_change(struct gb_quota_use *use, const struct gb_txn_key *key,
                          const struct goblin_info *before, const struct goblin_info *after)
 {
-    struct gb_totals change = {0};
+    struct gb_totals change = {};
     gb_effect_update_totals(&change, gb_txn_name(key), before, after);
     use->keys += (int64_t)change.keys;
     use->key_bytes += (int64_t)change.key_bytes;
@@ -112,7 +112,7 @@ bool gb_commit_group_is_near_quota(const struct gb_commit_group *group, const st
 bool gb_commit_group_admits_part(const struct gb_txn *txn, const struct gb_txn_key *key,
                                  const struct gb_txn_new_part *part)
 {
-    struct gb_quota_use growth = {0};
+    struct gb_quota_use growth = {};
     count_change(&growth, key, NULL, &(struct goblin_info){.size = part->size});
     for (const struct gb_txn_key *other = txn->attempt.keys; other != NULL; other = other->next) {
         if (other != key && gb_txn_is_pending_part(other)) {
@@ -138,7 +138,7 @@ bool gb_commit_group_check_quota(struct gb_commit_group *group, struct gb_txn *t
         count_earlier_transactions(group, txn->loop->store);
     }
     struct gb_quota_use sum = group->quota.growth;
-    struct gb_quota_use own = {0};
+    struct gb_quota_use own = {};
     for (const struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {
         if (!changes_size(key)) {
             continue;

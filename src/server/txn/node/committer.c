@@ -344,7 +344,7 @@ static void run_group(struct runner *runner, struct gb_txn *txn)
         status = gb_commit_group_submit(group, last_added);
     }
     if (!gb_key_filter_is_empty(&contended)) {
-        set_held(runner, backend, (struct gb_key_filter){{0}});
+        set_held(runner, backend, (struct gb_key_filter){});
     }
     if (group->moment_ms != 0) {
         hold_time(runner, backend, 0);

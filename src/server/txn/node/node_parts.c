@@ -64,7 +64,7 @@ static int delete_leftover_part(struct gb_txn *txn, struct goblin_slice name)
     }
     unsigned char buffer[GB_PARTS_KEY_BYTES];
     const struct goblin_slice owner = gb_parts_owner(name, buffer);
-    struct goblin_info info = {0};
+    struct goblin_info info = {};
     const int rc = gb_backend_stat(txn->loop, owner, &info);
     const struct gb_kv_condition unchanged = {.kind = rc == GOBLIN_OK ? GB_KV_IF_VERSION
                                                                       : GB_KV_IF_ABSENT,

@@ -127,7 +127,7 @@ static int stat_key(struct gb_txn *txn, struct goblin_slice name, struct goblin_
 {
     const int rc = gb_backend_stat(txn->loop, name, info);
     if (rc == GOBLIN_OK && hides(txn, info)) {
-        *info = (struct goblin_info){0};
+        *info = (struct goblin_info){};
         return GOBLIN_MISS;
     }
     return rc;

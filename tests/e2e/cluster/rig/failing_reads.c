@@ -1,7 +1,6 @@
 /* Preloaded into a node, fails preads with EIO while the file FAILING_READS exists: all, or those
  * of files whose path contains FAILING_READS_IN. */
 #include <errno.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -11,8 +11,8 @@
 static struct gb_hit_row replay(enum gb_hit_policy policy, uint64_t capacity_bytes,
                                 const char *requests)
 {
-    struct gb_hit_trace trace = {0};
-    struct gb_hit_row row = {0};
+    struct gb_hit_trace trace = {};
+    struct gb_hit_row row = {};
     bool is_upload = false;
     for (const char *at = requests; *at != '\0'; at++) {
         if (*at != ' ' && *at != '+') {

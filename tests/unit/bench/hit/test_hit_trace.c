@@ -14,8 +14,8 @@
 static void expect_bytes(const char *text, size_t len, const char *wanted)
 {
     char found[256] = "";
-    struct goblin_error error = {{0}};
-    struct gb_hit_trace trace = {0};
+    struct goblin_error error = {};
+    struct gb_hit_trace trace = {};
     FILE *file = fmemopen((void *)text, len, "r");
     assert_non_null(file);
     int rc = gb_hit_trace_read(&trace, file, "f", &error);
@@ -111,7 +111,7 @@ static void hit_trace_read__enforces_the_limits(void **state)
 static void hit_trace_scale__multiplies_and_limits_the_sizes(void **state)
 {
     (void)state;
-    struct gb_hit_trace trace = {0};
+    struct gb_hit_trace trace = {};
     const struct gb_corpus *corpus = &trace.objects.corpus;
     assert_int_equal(gb_hit_trace_add(&trace, "a", 1, false), 0);
     assert_int_equal(gb_hit_trace_add(&trace, "b", 999, false), 0);
@@ -128,7 +128,7 @@ static void hit_trace_scale__multiplies_and_limits_the_sizes(void **state)
 static uint64_t hash_workload(enum gb_hit_workload workload, uint64_t seed)
 {
     static const uint64_t gets[GB_HIT_WORKLOADS] = {12500, 1850, 16250, 246250};
-    struct gb_hit_trace trace = {0};
+    struct gb_hit_trace trace = {};
     uint64_t hash = 0;
     assert_int_equal(gb_hit_workload_generate(&trace, workload, 0.125, seed), 0);
     assert_int_equal(trace.gets, gets[workload]);

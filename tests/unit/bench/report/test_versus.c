@@ -30,7 +30,7 @@ static void versus__names_the_best_rival_of_each_measure(void **state)
                    {"goblin", 100, 4},
                    {"rocksdb-tuned", 50, 8},
                    {"rocksdb-blob", 0, 0}};
-    struct gb_versus versus = {0};
+    struct gb_versus versus = {};
     for (size_t i = 0; i < sizeof(engines) / sizeof(engines[0]); i++) {
         gb_versus_set(&versus, engines[i].name, "rate", GB_VERSUS_RATE, engines[i].rate);
         gb_versus_set(&versus, engines[i].name, "cost", GB_VERSUS_COST, engines[i].cost);
@@ -43,7 +43,7 @@ static void versus__names_the_best_rival_of_each_measure(void **state)
 static void versus__is_silent_without_a_rival(void **state)
 {
     (void)state;
-    struct gb_versus versus = {0};
+    struct gb_versus versus = {};
     gb_versus_set(&versus, "goblin", "rate", GB_VERSUS_RATE, 1);
     assert_null(gb_versus_best(&versus, "rate"));
     assert_null(gb_versus_best(&versus, "other"));

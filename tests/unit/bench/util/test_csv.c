@@ -13,7 +13,7 @@
 static void expect_bytes(const char *text, size_t len, const char *wanted)
 {
     char found[1024] = "";
-    struct goblin_error error = {{0}};
+    struct goblin_error error = {};
     struct gb_csv csv;
     FILE *file = fmemopen((void *)(uintptr_t)text, len, "r");
     FILE *out = fmemopen(found, sizeof(found), "w");

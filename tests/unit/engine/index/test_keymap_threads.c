@@ -196,7 +196,7 @@ static void check_map(struct model *model)
     } while (gb_keymap_visit(model->map, &cursor, expect_next, model));
     assert_null(next_present(model));
     const struct gb_keytree *tree = &model->map->tree;
-    struct census census = {0};
+    struct census census = {};
     if (tree->root != GB_KEYPAGES_NONE) {
         count_node(tree, tree->root, &census);
     }

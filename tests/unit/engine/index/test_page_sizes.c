@@ -132,7 +132,7 @@ static bool is_advised_huge(uintptr_t at, bool otherwise)
 
 static bool is_resident(uintptr_t page)
 {
-    unsigned char parts[64] = {0};
+    unsigned char parts[64] = {};
     assert_int_equal(mincore((void *)page, kernel.page, parts), 0);
     unsigned any = 0;
     for (size_t i = 0; i < sizeof(parts); i++) {
@@ -148,7 +148,7 @@ struct usage {
 
 static struct usage measure(const void *start, uint64_t len)
 {
-    struct usage usage = {0};
+    struct usage usage = {};
     uintptr_t end = (uintptr_t)start + len;
     for (uintptr_t at = (uintptr_t)start; at < end;) {
         uintptr_t next = gb_min(gb_align_up(at + 1, kernel.huge), end);
@@ -175,7 +175,7 @@ static int set_up(void **state)
 static int tear_down(void **state)
 {
     int result = gb_fixture_teardown(state);
-    kernel = (struct geometry){0};
+    kernel = (struct geometry){};
     return misaligned_calls > 0 ? -1 : result;
 }
 
@@ -184,7 +184,7 @@ static int tear_down(void **state)
 static void keypages__free_only_whole_pages_and_count_them(void **state)
 {
     enum { RANGES = 600, UNITS = 8, BYTES = UNITS * GB_KEYPAGES_UNIT };
-    struct gb_keypages pages = {0};
+    struct gb_keypages pages = {};
     uint32_t ranges[RANGES];
     (void)state;
     assert_int_equal(gb_keypages_init(&pages, 8 * GB_MIB), 0);
@@ -249,7 +249,7 @@ static void store__keeps_the_neighbours_of_deleted_keys(void **state)
         assert_int_equal(goblin_delete(store, long_key(text, i), NULL), GOBLIN_OK);
     }
     unsigned count = 0;
-    assert_true(goblin_scan(store, &(struct goblin_range){0}, count_key, &count) >= 0);
+    assert_true(goblin_scan(store, &(struct goblin_range){}, count_key, &count) >= 0);
     assert_int_equal(count, KEYS / 2);
 }
 
