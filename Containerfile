@@ -1,13 +1,18 @@
 # Goblin's server as a container image: see docs/guide/containers.md.
 ARG BASE=debian:12-slim
+# It fetches GCC and CMake, because those of Debian 12 are too old.
+ARG MICROMAMBA=mambaorg/micromamba:2
+
+FROM $MICROMAMBA AS micromamba
 
 FROM $BASE AS build
 WORKDIR /source
-COPY scripts/bootstrap scripts/build-deb scripts/
-RUN scripts/bootstrap deb
+COPY --from=micromamba /bin/micromamba /usr/local/bin/
+COPY scripts/bootstrap scripts/toolchain scripts/
+RUN scripts/bootstrap deb && scripts/toolchain
 COPY . .
 ARG JOBS=2
-RUN scripts/build-deb
+RUN make deb
 
 FROM $BASE
 COPY --from=build /source/build/deb/goblin_*.deb /tmp/

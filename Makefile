@@ -22,6 +22,8 @@ SOAK = GOBLIN_SEED=$(FRESH_SEED) GOBLIN_TIME_BOUNDS=1
 # Runs a Python test on the programs of build/dev.
 RUN = GOBLIN=$(CURDIR)/build/dev/goblin tests/e2e/lib/run.py
 export JOBS FUZZ_SECONDS
+# Where scripts/toolchain puts GCC and CMake if those of the host are too old.
+export PATH := $(CURDIR)/build/toolchain/bin:$(PATH)
 
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
@@ -219,7 +221,7 @@ recipes: need-recipes ## the manual's recipes for Maven, Bazel, Nix, Nx and Turb
 newest: need-test-all ## the network tests against conda-forge's current libcurl and other libraries
 	scripts/newest
 
-oldest: need-test-all ## the network tests against the oldest CMake, libcurl and other libraries
+oldest: need-test-all ## the network tests against the oldest libcurl and other libraries
 	scripts/oldest
 
 netmany: need-test ## check that CONNECTIONS (20000) unfinished requests leak nothing
@@ -316,13 +318,16 @@ clean: ## remove the build outputs
 	rm -rf build/deb build/dist build/dev build/release build/asan build/tsan build/fuzz build/coverage \
 	    build/s3 build/arm64 build/newest build/oldest build/results build/recipes build/container build/valkey
 
-need-build need-demo need-format need-check need-test-all need-clients need-coverage need-deb \
-    need-test-deb need-arm64 need-recipes need-container need-dist need-test-host need-test-debian13:
+need-build need-demo need-check need-test-all need-clients need-coverage need-deb need-arm64 \
+    need-recipes need-dist need-studies:
 	@scripts/bootstrap $(@:need-%=%)
+	@scripts/toolchain
 
-need-studies:
-	@scripts/bootstrap studies
+# These compile nothing on this host.
+need-format need-test-deb need-container need-test-host need-test-debian13:
+	@scripts/bootstrap $(@:need-%=%)
 
 # In CI a skip fails, so the optional tools of the quick tests must be there too.
 need-test:
 	@scripts/bootstrap $(if $(filter true,$(CI)),test-all,test)
+	@scripts/toolchain

@@ -4,6 +4,8 @@
 # MIRROR overrides the Debian mirror that apt uses on this host.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
+# shellcheck source=tests/lib/debian.sh
+. tests/lib/debian.sh
 [ "$(id -u)" -eq 0 ] || { echo 'debootstrap needs root' >&2 && exit 1; }
 work=$PWD/build/container
 mkdir -p "$work"
@@ -19,10 +21,11 @@ if ! buildah inspect --type image localhost/base >/dev/null 2>&1; then
     base=$(buildah from scratch)
     debootstrap --variant=minbase bookworm "$(buildah mount "$base")" ${mirror:+"$mirror"} \
         >"$work/log" 2>&1 || { tail "$work/log" && exit 1; }
+    lend_micromamba "$(buildah mount "$base")"
     buildah commit --quiet "$base" localhost/base
 fi
 buildah build --format docker --layers --pull-never --build-arg BASE=localhost/base \
-    --build-arg JOBS="${JOBS:-2}" --tag localhost/goblin .
+    --build-arg MICROMAMBA=localhost/base --build-arg JOBS="${JOBS:-2}" --tag localhost/goblin .
 
 # The image listens on all addresses, so it gets a network with nothing but loopback.
 unshare --net sh -c 'ip link set lo up && /usr/bin/python3 -B tests/container/use.py localhost/goblin'

@@ -15,6 +15,7 @@ root=$work/root
 [ $# -gt 0 ] || set -- make test
 
 bootstrap_debian trixie "$root"
+lend_micromamba "$root"
 mkdir "$root/source"
 git ls-files -z | tar -c --null -T - | tar -x -C "$root/source"
 
@@ -29,4 +30,5 @@ inside() { # unshare's options, command...
         "$root" "${@:2}"
 }
 quietly inside -m scripts/bootstrap test
+quietly inside -m scripts/toolchain
 inside -mn "$@"

@@ -22,3 +22,11 @@ bootstrap_debian() { # suite, directory
     echo "debootstrap $1"
     quietly debootstrap --variant=minbase "$1" "$2" ${mirror:+"$mirror"}
 }
+
+# Gives a new Debian this host's micromamba, for scripts/toolchain, and the certificate authorities
+# that this host has added, which a mirror may need.
+lend_micromamba() { # directory
+    command -v micromamba >/dev/null || die 'micromamba is not installed; see https://mamba.readthedocs.io'
+    cp "$(command -v micromamba)" "$1/usr/bin"
+    [ ! -d /usr/local/share/ca-certificates ] || cp -r /usr/local/share/ca-certificates "$1/usr/local/share"
+}
