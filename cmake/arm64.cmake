@@ -1,7 +1,9 @@
 # The toolchain of `make test-arm64`, as `scripts/bootstrap arm64` installs it.
 set(CMAKE_SYSTEM_NAME Linux)
 set(CMAKE_SYSTEM_PROCESSOR aarch64)
-set(CMAKE_C_COMPILER aarch64-linux-gnu-gcc)
+# Debian's cross GCC is too old for C23. Clang takes only its linker and start files.
+set(CMAKE_C_COMPILER clang-22)
+set(CMAKE_C_COMPILER_TARGET aarch64-linux-gnu)
 
 set(root /usr/local/aarch64-linux-gnu)
 set(libraries ${root}/usr/lib/aarch64-linux-gnu)

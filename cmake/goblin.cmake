@@ -2,6 +2,11 @@
 add_compile_definitions(_GNU_SOURCE GOBLIN_VERSION="${PROJECT_VERSION}")
 add_compile_options(-Wall -Wextra -Wpedantic -Wshadow -Wconversion -Wstrict-prototypes
     -Wmissing-prototypes -Wvla -fno-omit-frame-pointer)
+if(CMAKE_C_COMPILER_ID STREQUAL "Clang")
+    # These are rules of C++. In C an enumerator is an int, and Goblin names its constants with them.
+    add_compile_options(-Wno-enum-compare-conditional -Wno-enum-enum-conversion
+        -Wno-enum-float-conversion)
+endif()
 if(GOBLIN_WERROR)
     add_compile_options(-Werror)
 endif()

@@ -108,7 +108,7 @@ int gb_simulate_plot(const struct gb_simulation *simulation, const char *directo
     char title[GB_GNUPLOT_TEXT];
     struct gb_gnuplot_legend legend = {
         .subject = subject, .unit = "MiB/s", .count = simulation->engine_count};
-    static_assert((int)GB_SIMULATE_ENGINES_MAX <= (int)GB_GNUPLOT_SERIES_MAX,
+    static_assert((size_t)GB_SIMULATE_ENGINES_MAX <= (size_t)GB_GNUPLOT_SERIES_MAX,
                   "every engine is in the legend");
     (void)snprintf(subject, sizeof(subject), "Ideal link of %g Mbit/s",
                    (double)simulation->rates_bps[0] / 1e6);

@@ -71,7 +71,7 @@ extern "C" {
 #define GOBLIN_KEY_MAX  4096u
 #define GOBLIN_META_MAX 4096u
 
-#if defined(__GNUC__)
+#ifdef __GNUC__
 #define GOBLIN_NODISCARD __attribute__((warn_unused_result))
 #else
 #define GOBLIN_NODISCARD
@@ -83,12 +83,13 @@ struct goblin;
  * because its size is not the text's: use goblin_string. */
 #define GOBLIN_LITERAL(text) ((struct goblin_slice){(text), GOBLIN_ARRAY_SIZE(text) - 1})
 
-#if defined(__cplusplus)
+#ifdef __cplusplus
 extern "C++" {
 template <typename T, size_t N>
 char (&GOBLIN_LITERAL_NEEDS_AN_ARRAY(const T (&)[N]))[N * sizeof(T)];
 }
 #define GOBLIN_ARRAY_SIZE(text) sizeof(GOBLIN_LITERAL_NEEDS_AN_ARRAY(text))
+/* NOLINTNEXTLINE(readability-use-concise-preprocessor-directives): C17 has no #elifdef */
 #elif defined(__GNUC__)
 #define GOBLIN_ARRAY_SIZE(text)                                                                    \
     (sizeof(text) + 0 * sizeof(struct {                                                            \

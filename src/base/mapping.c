@@ -135,11 +135,13 @@ static void restrict_unowned(FILE *maps)
     char *line = NULL;
     size_t capacity = 0;
     flockfile(maps);
-    rewind(maps);
-    while (getline(&line, &capacity, maps) > 0) {
-        restrict_range(line);
+    clearerr(maps);
+    if (fseek(maps, 0, SEEK_SET) == 0) {
+        while (getline(&line, &capacity, maps) > 0) {
+            restrict_range(line);
+        }
     }
-    (void)fflush(maps); /* or the next rewind might reuse the buffer */
+    (void)fflush(maps); /* or the next seek might reuse the buffer */
     funlockfile(maps);
     free(line);
 }

@@ -6,7 +6,7 @@ static inline void gb_pause(void)
 {
 #if defined(__x86_64__) || defined(__i386__)
     __builtin_ia32_pause();
-#elif defined(__aarch64__)
+#elifdef __aarch64__
     __asm__ volatile("isb" ::: "memory");
 #endif
 }

@@ -27,7 +27,7 @@ static uint64_t unit_seed(uint64_t salt, uint64_t offset)
 
 static inline uint64_t hash_unit(struct goblin_slice first, struct goblin_slice rest, uint64_t seed)
 {
-#if defined(__x86_64__)
+#ifdef __x86_64__
     if (__builtin_cpu_supports("avx2")) {
         /* AVX-512 lowers the clock of the processors before VBMI2, such as Skylake. That costs the
          * rest of a download more than the hash gains. */

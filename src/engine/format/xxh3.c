@@ -9,7 +9,7 @@ uint64_t gb_xxh3_avx2(struct goblin_slice first, struct goblin_slice rest, uint6
 
 void gb_xxh3_end_avx(void)
 {
-#if defined(__AVX2__)
+#ifdef __AVX2__
     __builtin_ia32_vzeroupper();
 #endif
 }

@@ -11,7 +11,7 @@
 
 #include <string.h>
 
-#if defined(__SSE2__)
+#ifdef __SSE2__
 #include <immintrin.h>
 #endif
 

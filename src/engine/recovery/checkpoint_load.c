@@ -167,8 +167,7 @@ static void note_if_lost(struct gb_segments *segments, uint64_t place)
 static int load_object(struct input *input, struct gb_entry *entry)
 {
     struct gb_record *record = &entry->record;
-    const unsigned char *extents =
-        record->extent_count > 0 ? (const unsigned char *)entry->key + record->key_len : NULL;
+    const unsigned char *extents = record->extent_count > 0 ? entry->key + record->key_len : NULL;
     note_if_lost(&input->store->segments, entry->place);
     for (uint32_t i = 0; i < record->extent_count; i++) {
         struct gb_extent extent;

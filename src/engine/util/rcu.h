@@ -19,11 +19,11 @@
 
 #include <urcu/urcu-bp.h>
 
-#if defined(__SANITIZE_THREAD__)
+#ifdef __SANITIZE_THREAD__
 #define GB_TSAN 1
 #elif defined(__SANITIZE_ADDRESS__) || defined(__clang_analyzer__)
 #define GB_RCU_CALLS 1
-#elif defined(__has_feature)
+#elifdef __has_feature
 #if __has_feature(thread_sanitizer)
 #define GB_TSAN 1
 #elif __has_feature(address_sanitizer) || __has_feature(undefined_behavior_sanitizer)

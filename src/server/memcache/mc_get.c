@@ -267,7 +267,8 @@ static enum gb_send_answer on_head(struct gb_send *send, int result, const struc
                                    struct goblin_slice meta)
 {
     (void)meta;
-    static_assert((int)GB_MC_BINARY_HEAD_MAX <= (int)GB_MC_META_HEAD_MAX, "one room for heads");
+    static_assert((size_t)GB_MC_BINARY_HEAD_MAX <= (size_t)GB_MC_META_HEAD_MAX,
+                  "one room for heads");
     struct gb_mc_answer *response = response_of(send);
     const struct gb_mc_request *request = &response->request;
     bool is_meta = request->verb == GB_MC_MG;

@@ -300,7 +300,7 @@ static void restore__needs_no_more_memory_than_the_source(void **state)
         const struct goblin_backup_options to = {.write = write_file, .arg = file};
         assert_int_equal(goblin_backup(fixture->store, &to, &backup, NULL), GOBLIN_OK);
         gb_fixture_close(fixture);
-        rewind(file);
+        assert_int_equal(fseek(file, 0, SEEK_SET), 0);
         create(fixture, mode, indexes[i % 2]);
         const struct goblin_restore_options from = {.read = read_file, .arg = file};
         if (goblin_restore(fixture->store, &from, NULL, &error) != GOBLIN_OK) {

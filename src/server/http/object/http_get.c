@@ -45,8 +45,10 @@ static enum gb_http_outcome respond_unsatisfiable(struct gb_http_conn *conn)
 static bool respond_to_conditions(struct gb_http_conn *conn, enum gb_http_outcome *result)
 {
     const struct gb_http_object *object = &conn->request.lookup.object;
-    switch (object->kept.cache.status < 300 ? gb_http_evaluate_conditions(conn, object, true)
-                                            : GB_HTTP_PROCEED) {
+    if (object->kept.cache.status >= 300) {
+        return false;
+    }
+    switch (gb_http_evaluate_conditions(conn, object, true)) {
     case GB_HTTP_PROCEED:
     case GB_HTTP_BAD_CONDITION:
         return false;
