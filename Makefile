@@ -214,7 +214,7 @@ s3: need-clients ## the AWS CLI, SDKs, s3cmd, rclone and pyarrow through --s3 to
 recipes: need-recipes ## the manual's recipes for Maven, Bazel, Nix, Nx and Turborepo, with those programs
 	@scripts/build dev goblin
 	test -d build/recipes/node_modules || \
-	    npm install --silent --ignore-scripts --prefix build/recipes nx@24.1 turbo@2.11
+	    npm install --silent --ignore-scripts --prefix build/recipes nx@24.2 turbo@2.11
 	NODE_MODULES=$(CURDIR)/build/recipes/node_modules \
 	    unshare -rn sh -c 'ip link set lo up && $(RUN) tests/e2e/http/recipes.py'
 

@@ -20,8 +20,8 @@ from testbed import need_tools, skip
 
 PROGRAMS = pathlib.Path(__file__).resolve().with_name("applications")
 CLIENTS_ALL = os.environ.get("CLIENTS_ALL") == "yes"
-NPM_PACKAGES = ["@keyv/redis@5.1.6", "connect-redis@9.0.0", "express@5.3.0", "express-rate-limit@8.7.6",
-                "express-session@1.19.0", "keyv@5.6.0", "rate-limit-redis@6.0.1", "redis@6.4.0"]
+NPM_PACKAGES = ["@keyv/redis@6.3.0", "connect-redis@11.0.0", "express@5.3.0", "express-rate-limit@8.7.6",
+                "express-session@1.19.0", "keyv@6.3.0", "rate-limit-redis@6.0.2", "redis@6.4.0"]
 PHPREDIS = "php --ri redis"
 
 
