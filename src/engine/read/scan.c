@@ -229,7 +229,7 @@ int gb_native_scan(struct goblin *store, const struct goblin_range *range, gobli
     if (info_scan == NULL) {
         return -ENOMEM;
     }
-    gb_budget_charge(store, GB_ACCOUNT_OTHER, sizeof(*info_scan));
+    gb_budget_charge(store, GB_ACCOUNT_SCANS, sizeof(*info_scan));
     info_scan->left = gb_scan_limit(range);
     int rc = gb_scan_init(&info_scan->scan, store, range);
     while (rc == 0 && info_scan->left > 0) {
@@ -242,7 +242,7 @@ int gb_native_scan(struct goblin *store, const struct goblin_range *range, gobli
         rc = visit_batch(info_scan, visit, arg);
     }
     gb_scan_page_fini(&info_scan->scan);
-    gb_budget_refund(store, GB_ACCOUNT_OTHER, sizeof(*info_scan));
+    gb_budget_refund(store, GB_ACCOUNT_SCANS, sizeof(*info_scan));
     free(info_scan);
     return rc != 0 ? rc : GOBLIN_OK;
 }

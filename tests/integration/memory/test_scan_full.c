@@ -13,6 +13,7 @@
 #include <goblin/scan.h>
 
 #include "base/rng.h"
+#include "engine/core/memory/key_limit.h"
 #include "engine/maintenance.h"
 #include "engine/util/steps.h"
 #include "lib/simstore.h"
@@ -122,11 +123,20 @@ static void full_store__is_scanned_with_the_longest_keys(void **state)
     expect_scans(*state, fill(*state, GOBLIN_MODE_STORE, GOBLIN_KEY_MAX));
 }
 
-static int run_cleaner(void *store, struct goblin_slice key, const struct goblin_info *info)
+struct cache_before {
+    struct goblin *store;
+    double fill;
+};
+
+/* Whether a lower limit on keys evicts any depends on how near to it the last eviction ended. So
+ * the limit itself must not fall. */
+static int run_cleaner(void *arg, struct goblin_slice key, const struct goblin_info *info)
 {
     (void)key;
     (void)info;
-    gb_maintenance_tick(store);
+    const struct cache_before *before = arg;
+    assert_true(gb_key_limit_fill(before->store) <= before->fill);
+    gb_maintenance_tick(before->store);
     return GOBLIN_CHANGED;
 }
 
@@ -138,7 +148,8 @@ static void full_cache__is_scanned_and_keeps_its_objects(void **state)
         gb_maintenance_tick(sim->store); /* ends the evictions for the puts */
     }
     uint64_t objects = gb_simstore_stats(sim).objects;
-    assert_int_equal(goblin_scan(sim->store, NULL, run_cleaner, sim->store), GOBLIN_CHANGED);
+    struct cache_before before = {sim->store, gb_key_limit_fill(sim->store)};
+    assert_int_equal(goblin_scan(sim->store, NULL, run_cleaner, &before), GOBLIN_CHANGED);
     expect_scans(sim, objects);
 }
 
