@@ -454,6 +454,7 @@ static int parse_row(struct gb_reads_reader *reader, struct gb_read *out,
         return assume_chunks(reader, out, error);
     }
     result = parse_chunks(reader, field(reader, CHUNKS), out, error);
+    GB_ASSERT(result != 0 || out->chunk_count == 0 || out->chunks != NULL);
     /* A final row without a newline may be truncated inside its last number. Accept it only if the
      * last chunk's time equals last_ns. */
     if (result == 0 && !csv->has_newline && out->chunk_count > 0 &&

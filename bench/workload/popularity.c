@@ -163,7 +163,7 @@ int gb_popularity_schedule(const struct gb_corpus *corpus, const uint32_t *count
     for (uint64_t i = 0; i < corpus->count; i++) {
         total += counts[i];
     }
-    uint32_t *objects = malloc((total + 1) * sizeof(*objects));
+    uint32_t *objects = calloc(total + 1, sizeof(*objects));
     if (objects == NULL) {
         return -ENOMEM;
     }

@@ -33,6 +33,7 @@ int gb_segments_init(struct gb_segments *segments, struct gb_io *io, struct gb_d
     for (unsigned d = 0; d < drive_count; d++) {
         segments->count += drives[d].identity.slot_count;
     }
+    GB_ASSERT(segments->count > 0);
     segments->table = calloc(segments->count, sizeof(*segments->table));
     if (segments->table == NULL) {
         return -ENOMEM;

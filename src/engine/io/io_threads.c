@@ -227,6 +227,7 @@ static void reset_eventfd_locked(const struct thread_queue *queue)
     GB_DEV_ASSERT(queue->done.first == NULL);
     uint64_t count = 0;
     if (queue->event_fd >= 0) {
+        /* NOLINTNEXTLINE(clang-analyzer-unix.BlockInCriticalSection): it is non-blocking */
         ssize_t n = read(queue->event_fd, &count, sizeof(count));
         GB_ASSERT(n == (ssize_t)sizeof(count) || errno == EAGAIN);
     }

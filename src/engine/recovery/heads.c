@@ -268,7 +268,7 @@ static int load_record(struct goblin *store, struct stream *stream, uint64_t sal
     if (rc == 0) {
         rc = stream_read(stream, key, head.key_len);
     }
-    if (rc < 0) {
+    if (rc != 0) {
         return rc;
     }
     uint64_t len = GB_HEAD_SIZE + head.key_len + head.resident;

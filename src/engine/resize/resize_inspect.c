@@ -204,6 +204,7 @@ static bool has_other_drives(const struct gb_resize_inspection *inspection)
 {
     bool other = inspection->from_count != inspection->target.dir_count;
     for (size_t i = 0; !other && i < inspection->from_count; i++) {
+        GB_ASSERT(inspection->from[i] != NULL);
         other = strcmp(inspection->from[i], inspection->target.dirs[i]) != 0;
     }
     return other;

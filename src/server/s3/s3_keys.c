@@ -203,6 +203,7 @@ static int begin_profile(struct credentials_reader *reader, const char *heading,
 static int read_line(struct credentials_reader *reader, char *raw, unsigned number,
                      struct goblin_error *error)
 {
+    GB_ASSERT(reader->current != NULL);
     char *line = trim(raw);
     const size_t indent = (size_t)(line - raw);
     const bool deeper = reader->last.value != NULL && indent > reader->last.indent;

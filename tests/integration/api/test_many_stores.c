@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <sys/resource.h>
 
+#include "base/assert.h"
 #include "lib/fixture.h"
 
 #define STORES      4u
@@ -13,7 +14,7 @@ static unsigned count_open_files(void)
 {
     unsigned count = 0;
     DIR *dir = opendir("/proc/self/fd");
-    assert_non_null(dir);
+    GB_ASSERT(dir != NULL);
     while (readdir(dir) != NULL) {
         count++;
     }
