@@ -1,7 +1,7 @@
 /*
  * `goblin load`: stores every regular file below a directory as an object.
  *
- * The main thread walks the directory and queues the relative paths for a pool of workers (crew.h),
+ * The main thread walks the directory and queues the relative paths for a pool of workers,
  * which store the files locally or upload them to a server. A cache may evict objects during the
  * load, so the workers record each key, and the main thread finally checks that all of them are
  * still present.
@@ -20,7 +20,7 @@
 #include "base/json.h"
 #include "base/units.h"
 #include "cli/access/verbs.h"
-#include "cli/commands/crew.h"
+#include "cli/commands/thread_pool.h"
 #include "cli/commands/walk.h"
 #include "cli/util/stream.h"
 #include "cli/util/text.h"
@@ -41,7 +41,7 @@ static const struct gb_option load_options[] = {
      .offset = offsetof(struct load_settings, workers),
      .value = "N",
      .least = 1,
-     .most = GB_CREW_MAX,
+     .most = GB_THREAD_POOL_MAX,
      .help = "files to read in parallel (default: 4)"},
     {.name = "prefix",
      .kind = GB_OPTION_TEXT,
@@ -72,7 +72,7 @@ struct load_command {
     const char *source;
     struct gb_session session; /* not open with --server */
     struct goblin_put_options options;
-    struct gb_crew crew;
+    struct gb_thread_pool pool;
     struct gb_progress progress;
     pthread_rwlock_t
         /* Held shared while a file is stored, and exclusively to retry a file that needs all the
@@ -236,8 +236,8 @@ static void *run_worker(void *arg)
 {
     struct load_command *load = arg;
     unsigned char *buffer = malloc(GB_STREAM_BUFFER);
-    struct gb_crew_job job;
-    while (gb_crew_take(&load->crew, &job)) {
+    struct gb_thread_pool_job job;
+    while (gb_thread_pool_take(&load->pool, &job)) {
         if (load->stopped) {
             atomic_fetch_add(&load->failed, 1);
         } else {
@@ -256,7 +256,7 @@ static int queue_file(void *arg, const struct gb_walk_file *file)
         report_file_error(load, file->path, strerror(file->fault));
         return 0;
     }
-    return gb_crew_give(&load->crew, file->relative, strlen(file->relative) + 1);
+    return gb_thread_pool_submit(&load->pool, file->relative, strlen(file->relative) + 1);
 }
 
 static int add_size(void *arg, const struct gb_walk_file *file)
@@ -381,13 +381,13 @@ static enum gb_exit load_all(struct load_command *load)
     const struct load_settings *settings = load->settings;
     unsigned workers = settings->workers != 0 ? (unsigned)settings->workers : WORKERS_DEFAULT;
     gb_progress_init(&load->progress, "load", total_size(load));
-    int result = gb_crew_start(&load->crew, workers, run_worker, load);
+    int result = gb_thread_pool_start(&load->pool, workers, run_worker, load);
     if (result < 0) {
         return gb_print_error(GB_EXIT_ERROR, "load: start workers: %s", strerror(-result));
     }
     result = gb_walk_run(load->source, load->session.dirs, load->session.dir_count, queue_file,
                          load, &load->skipped);
-    gb_crew_finish(&load->crew);
+    gb_thread_pool_finish(&load->pool);
     gb_progress_clear(&load->progress);
     enum gb_exit code = sync_and_verify(load);
     if (result < 0) {

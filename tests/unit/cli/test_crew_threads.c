@@ -9,12 +9,12 @@
 
 #include <cmocka.h>
 
-#include "cli/commands/crew.h"
+#include "cli/commands/thread_pool.h"
 
 enum { JOBS = 5000 };
 
 struct site {
-    struct gb_crew crew;
+    struct gb_thread_pool crew;
     _Atomic unsigned done;
     _Atomic uint64_t sum;
 };
@@ -22,8 +22,8 @@ struct site {
 static void *work(void *arg)
 {
     struct site *site = arg;
-    struct gb_crew_job job;
-    while (gb_crew_take(&site->crew, &job)) {
+    struct gb_thread_pool_job job;
+    while (gb_thread_pool_take(&site->crew, &job)) {
         uint32_t number;
         assert_int_equal(job.len, sizeof(number));
         memcpy(&number, job.bytes, sizeof(number));
@@ -37,19 +37,19 @@ static void *work(void *arg)
 /* Returns how many jobs were given. */
 static uint32_t give_all(struct site *site, unsigned workers)
 {
-    assert_int_equal(gb_crew_start(&site->crew, workers, work, site), 0);
+    assert_int_equal(gb_thread_pool_start(&site->crew, workers, work, site), 0);
     uint32_t given = 0;
-    while (given < JOBS && gb_crew_give(&site->crew, &given, sizeof(given)) == 0) {
+    while (given < JOBS && gb_thread_pool_submit(&site->crew, &given, sizeof(given)) == 0) {
         given++;
     }
-    gb_crew_finish(&site->crew);
+    gb_thread_pool_finish(&site->crew);
     return given;
 }
 
 static void crew__does_every_job_once(void **state)
 {
     (void)state;
-    static const unsigned workers[] = {1, 4, GB_CREW_MAX};
+    static const unsigned workers[] = {1, 4, GB_THREAD_POOL_MAX};
     for (size_t i = 0; i < sizeof(workers) / sizeof(workers[0]); i++) {
         struct site *site = calloc(1, sizeof(*site));
         assert_non_null(site);
@@ -65,8 +65,8 @@ static void crew__ends_without_jobs(void **state)
     (void)state;
     struct site *site = calloc(1, sizeof(*site));
     assert_non_null(site);
-    assert_int_equal(gb_crew_start(&site->crew, 3, work, site), 0);
-    gb_crew_finish(&site->crew);
+    assert_int_equal(gb_thread_pool_start(&site->crew, 3, work, site), 0);
+    gb_thread_pool_finish(&site->crew);
     assert_int_equal(site->done, 0);
     free(site);
 }
