@@ -14,8 +14,8 @@
  * drive's behaviour changes over time.
  *
  * Invariants: The step is between GB_DRIVE_CACHE_LEAST and GB_DRIVE_CACHE_MOST. No such sync
- * happens unless a request has read from the drive in the last second or two. Durability never
- * depends on these syncs.
+ * happens unless a request has read a synced segment of the drive in the last second or two.
+ * Durability never depends on these syncs.
  *
  * Threads: only the sealer calls gb_drive_cache_learn, gb_drive_cache_probe and
  * gb_drive_caches_tick; any thread may call the rest. The atomics need no ordering, because they
@@ -28,6 +28,7 @@
 #include <stdint.h>
 
 #include "engine/disk/drive_state.h"
+#include "engine/disk/segment_state.h"
 
 struct goblin;
 
@@ -52,6 +53,17 @@ static inline void gb_drive_cache_read(struct gb_drive_cache *cache)
     const unsigned seconds = 2;
     if (atomic_load_explicit(&cache->reading, memory_order_relaxed) != seconds) {
         atomic_store_explicit(&cache->reading, seconds, memory_order_relaxed);
+    }
+}
+
+/* Records that a request reads from a segment on one of `drives`, unless that segment has unsynced
+ * records. Such a read is typically a writer's own, of a value that it is about to change again.
+ * Small steps would slow that writer, and send more of its reads to the drive. */
+static inline void gb_drive_cache_read_segment(struct gb_drive *drives,
+                                               const struct gb_segment *segment)
+{
+    if (!atomic_load_explicit(&segment->dirty, memory_order_relaxed)) {
+        gb_drive_cache_read(&drives[segment->drive].cache);
     }
 }
 

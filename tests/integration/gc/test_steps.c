@@ -66,6 +66,24 @@ static void writes__are_smaller_beside_reads_and_no_more_in_all(void **state)
     expect_all_after_a_crash(sim, 1);
 }
 
+static void writes__stay_large_if_only_new_data_is_read(void **state)
+{
+    struct gb_simstore *sim = *state;
+    open_with_large_blocks(sim);
+    const uint64_t new_key = READ_KEY + 1;
+    gb_simstore_put(sim, new_key, READ_BYTES);
+    struct gb_lane *lane = &sim->store->lanes[0];
+    for (uint64_t i = 1; i <= 30; i++) { /* they push it out of the write blocks */
+        gb_simstore_put(sim, new_key + i, READ_BYTES);
+    }
+    assert_int_equal(gb_lane_written(lane, gb_lane_serial(lane) - 1), 0);
+    const uint64_t reads = gb_simstore_stats(sim).device_reads;
+    gb_simstore_expect(sim, new_key, READ_BYTES, new_key);
+    assert_true(gb_simstore_stats(sim).device_reads > reads);
+    struct writes after = put_all(sim, 0);
+    assert_int_equal(after.count, after.bytes / GB_MIB + 1);
+}
+
 /* With the records that reach into it from the step before, and out of it into the next. */
 static void step__that_the_device_refuses_goes_elsewhere(void **state)
 {
@@ -84,6 +102,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         GB_ON_A_SIMULATED_DISK(writes__are_smaller_beside_reads_and_no_more_in_all),
+        GB_ON_A_SIMULATED_DISK(writes__stay_large_if_only_new_data_is_read),
         GB_ON_A_SIMULATED_DISK(step__that_the_device_refuses_goes_elsewhere),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
