@@ -13,7 +13,7 @@ set(minimum_Clang 22)
 if(NOT CMAKE_C_COMPILER_VERSION VERSION_GREATER_EQUAL "${minimum_${CMAKE_C_COMPILER_ID}}")
     message(FATAL_ERROR "Goblin needs GCC ${minimum_GNU} or Clang ${minimum_Clang}, but "
         "${CMAKE_C_COMPILER} is ${CMAKE_C_COMPILER_ID} ${CMAKE_C_COMPILER_VERSION}. "
-        "Set CC to a newer compiler, and use a new build directory.")
+        "A build directory keeps its compiler, so remove it (make clean) and set CC if necessary.")
 endif()
 
 # Inside another project, the default is the library alone, built with that project's settings.
