@@ -14,8 +14,8 @@
  * drive's behaviour changes over time.
  *
  * Invariants: The step is between GB_DRIVE_CACHE_LEAST and GB_DRIVE_CACHE_MOST. No such sync
- * happens unless a request has read a synced segment of the drive in the last second or two.
- * Durability never depends on these syncs.
+ * happens unless a request has read from the drive in the last second or two. Durability never
+ * depends on these syncs.
  *
  * Threads: only the sealer calls gb_drive_cache_learn, gb_drive_cache_probe and
  * gb_drive_caches_tick; any thread may call the rest. The atomics need no ordering, because they
@@ -56,13 +56,18 @@ static inline void gb_drive_cache_read(struct gb_drive_cache *cache)
     }
 }
 
-/* Records that a request reads from a segment on one of `drives`, unless that segment has unsynced
- * records. Such a read is typically a writer's own, of a value that it is about to change again.
- * Small steps would slow that writer, and send more of its reads to the drive. */
+/* Records that a request reads at `offset` of a segment on one of `drives`, unless those bytes are
+ * *fresh*: among the last 16 MiB of an unsynced segment. Such a read is typically a writer's own,
+ * of a value that it is about to change again. Small steps would slow that writer, and send more of
+ * its reads to the drive. */
 static inline void gb_drive_cache_read_segment(struct gb_drive *drives,
-                                               const struct gb_segment *segment)
+                                               const struct gb_segment *segment, uint64_t offset)
 {
-    if (!atomic_load_explicit(&segment->dirty, memory_order_relaxed)) {
+    const uint64_t fresh_bytes = UINT64_C(16) << 20;
+    const bool is_fresh =
+        atomic_load_explicit(&segment->dirty, memory_order_relaxed) &&
+        atomic_load_explicit(&segment->written, memory_order_relaxed) <= offset + fresh_bytes;
+    if (!is_fresh) {
         gb_drive_cache_read(&drives[segment->drive].cache);
     }
 }

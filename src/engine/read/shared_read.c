@@ -157,7 +157,7 @@ static bool start_read(struct gb_shared_read *shared)
         shared->data = NULL;
         return false;
     }
-    gb_drive_cache_read_segment(reader->store->drives, shared->segment);
+    gb_drive_cache_read_segment(reader->store->drives, shared->segment, shared->from);
     shared->reading = true;
     reader->shared_reads->waiting--;
     reader->shared_reads->reading++;

@@ -418,7 +418,7 @@ static int read_piece(struct gb_get *get, const struct extent_view *view, struct
             gb_cover_has_link(&reader->store->residency.cover)) {
             piece->queued_ns = gb_clock_ns();
         }
-        gb_drive_cache_read_segment(get->reader->store->drives, view->segment);
+        gb_drive_cache_read_segment(get->reader->store->drives, view->segment, piece->at);
         rc = start_piece(get, piece);
     }
     if (rc < 0) {

@@ -12,12 +12,12 @@ static size_t size_at(uint64_t number)
     return 100 + number * 7919 % 20000;
 }
 
-static void open_with_large_blocks(struct gb_simstore *sim)
+static void open_with_segments_of(struct gb_simstore *sim, uint32_t segment_bytes)
 {
     sim->options.dir_count = 1;
     sim->options.lanes = 1;
-    sim->options.size_bytes = 128 * GB_MIB;
-    sim->options.segment_bytes = 8 * GB_MIB;
+    sim->options.size_bytes = 16 * (uint64_t)segment_bytes;
+    sim->options.segment_bytes = segment_bytes;
     sim->options.write_block_bytes = GB_MIB;
     gb_simstore_open(sim);
     gb_simstore_put(sim, READ_KEY, READ_BYTES);
@@ -56,7 +56,7 @@ static void expect_all_after_a_crash(struct gb_simstore *sim, uint64_t seed)
 static void writes__are_smaller_beside_reads_and_no_more_in_all(void **state)
 {
     struct gb_simstore *sim = *state;
-    open_with_large_blocks(sim);
+    open_with_segments_of(sim, 8 * GB_MIB);
     struct writes alone = put_all(sim, 0);
     gb_simstore_expect(sim, READ_KEY, READ_BYTES, READ_KEY);
     struct writes beside = put_all(sim, 1);
@@ -66,29 +66,40 @@ static void writes__are_smaller_beside_reads_and_no_more_in_all(void **state)
     expect_all_after_a_crash(sim, 1);
 }
 
-static void writes__stay_large_if_only_new_data_is_read(void **state)
+/* Reads a value from the drive after `later` others have followed it into the same unsynced
+ * segment. Returns the writes of the puts that come next. */
+static struct writes put_all_after_an_unsynced_read(struct gb_simstore *sim, uint64_t later)
 {
-    struct gb_simstore *sim = *state;
-    open_with_large_blocks(sim);
-    const uint64_t new_key = READ_KEY + 1;
-    gb_simstore_put(sim, new_key, READ_BYTES);
-    struct gb_lane *lane = &sim->store->lanes[0];
-    for (uint64_t i = 1; i <= 30; i++) { /* they push it out of the write blocks */
-        gb_simstore_put(sim, new_key + i, READ_BYTES);
+    open_with_segments_of(sim, 32 * GB_MIB);
+    const uint64_t key = READ_KEY + 1;
+    for (uint64_t i = 0; i <= later; i++) {
+        gb_simstore_put(sim, key + i, READ_BYTES);
     }
+    struct gb_lane *lane = &sim->store->lanes[0];
     assert_int_equal(gb_lane_written(lane, gb_lane_serial(lane) - 1), 0);
     const uint64_t reads = gb_simstore_stats(sim).device_reads;
-    gb_simstore_expect(sim, new_key, READ_BYTES, new_key);
+    gb_simstore_expect(sim, key, READ_BYTES, key);
     assert_true(gb_simstore_stats(sim).device_reads > reads);
-    struct writes after = put_all(sim, 0);
-    assert_int_equal(after.count, after.bytes / GB_MIB + 1);
+    return put_all(sim, 0);
+}
+
+static void writes__stay_large_if_only_the_newest_data_is_read(void **state)
+{
+    struct writes writes = put_all_after_an_unsynced_read(*state, 30);
+    assert_int_equal(writes.count, writes.bytes / GB_MIB + 1);
+}
+
+static void writes__are_smaller_beside_reads_of_older_unsynced_data(void **state)
+{
+    struct writes writes = put_all_after_an_unsynced_read(*state, 200);
+    assert_in_range(writes.count, 11, writes.bytes / GB_DRIVE_CACHE_LEAST + 1);
 }
 
 /* With the records that reach into it from the step before, and out of it into the next. */
 static void step__that_the_device_refuses_goes_elsewhere(void **state)
 {
     struct gb_simstore *sim = *state;
-    open_with_large_blocks(sim);
+    open_with_segments_of(sim, 8 * GB_MIB);
     for (unsigned round = 0; round < 5; round++) { /* a write that fails may have written all */
         gb_simstore_expect(sim, READ_KEY, READ_BYTES, READ_KEY);
         simdisk_fail_nth(sim->disk, SIMDISK_WRITE, 4 + round);
@@ -102,7 +113,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         GB_ON_A_SIMULATED_DISK(writes__are_smaller_beside_reads_and_no_more_in_all),
-        GB_ON_A_SIMULATED_DISK(writes__stay_large_if_only_new_data_is_read),
+        GB_ON_A_SIMULATED_DISK(writes__stay_large_if_only_the_newest_data_is_read),
+        GB_ON_A_SIMULATED_DISK(writes__are_smaller_beside_reads_of_older_unsynced_data),
         GB_ON_A_SIMULATED_DISK(step__that_the_device_refuses_goes_elsewhere),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
