@@ -53,7 +53,8 @@ int gb_deferred_batches_protect(struct gb_lane *lane, uint64_t hash, bool nowait
     if (nowait) {
         /* The caller must not wait. With `nowait`, goblin_list_changes saves nothing: it succeeds
          * if every lane happens to be saved already, and returns -EAGAIN otherwise. */
-        return goblin_list_changes(store, true);
+        const int rc = goblin_list_changes(store, true);
+        return rc < 0 ? rc : 0;
     }
     const uint64_t last_serial = atomic_load(&store->batches.last_serial);
     GB_DEV_ASSERT(serial <= last_serial);

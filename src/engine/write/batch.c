@@ -272,7 +272,7 @@ static int protect_sources(const struct gb_batch *batch)
 {
     struct goblin *store = batch->store;
     int rc = 0;
-    for (size_t i = 0; rc == 0 && i < batch->change_count; i++) {
+    for (size_t i = 0; rc >= 0 && i < batch->change_count; i++) {
         const struct goblin_slice key = batch->changes[i].key;
         if (gb_condition_of(gb_batch_options(&batch->changes[i])) != GOBLIN_ALWAYS) {
             rc = gb_deferred_batches_protect(gb_store_lane(store, key.data, key.len),
@@ -547,15 +547,16 @@ static int write_members(struct gb_batch *batch)
 static int commit_locked(struct gb_batch *batch)
 {
     struct goblin *store = batch->store;
-    int result = protect_sources(batch);
-    if (result == 0) {
-        result = check_conditions(batch);
+    int rc = protect_sources(batch);
+    if (rc < 0) {
+        return rc;
     }
+    const int result = check_conditions(batch);
     if (result != GOBLIN_OK) {
         return result;
     }
     prepare_records(batch);
-    int rc = check_index_memory(batch);
+    rc = check_index_memory(batch);
     if (rc >= 0) {
         rc = alloc_items(batch);
     }

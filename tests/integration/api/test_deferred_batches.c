@@ -98,6 +98,29 @@ static void nowait_change__builds_on_a_deferred_batch_only_once_that_is_saved(vo
     }
 }
 
+/* A blocking put saves its lane, and with it the batch, without a call of goblin_list_changes. */
+static void nowait_change__checks_its_condition_after_a_batch_was_saved_in_passing(void **state)
+{
+    struct gb_simstore *sim = *state;
+    sim->options.mode = GOBLIN_MODE_STORE;
+    sim->options.lanes = 1;
+    sim->options.kill_safe = sim->options.defer_listing = true;
+    gb_simstore_open(sim);
+    warm_up(sim);
+    const struct goblin_put_options if_absent = {.condition = GOBLIN_IF_ABSENT, .nowait = true};
+    struct gb_key key;
+    struct goblin_change add = put_of(&key, 1, "added");
+    add.options = &if_absent;
+
+    assert_int_equal(try_batch_of_all_keys(sim, "after"), GOBLIN_OK);
+    gb_simstore_put(sim, 1000, 6);
+    assert_int_equal(goblin_put(sim->store, add.key, add.value, &if_absent, NULL), GOBLIN_EXISTS);
+
+    assert_int_equal(try_batch_of_all_keys(sim, "after"), GOBLIN_OK);
+    gb_simstore_put(sim, 1000, 6);
+    assert_int_equal(goblin_batch_try_commit(sim->store, &add, 1, NULL), GOBLIN_EXISTS);
+}
+
 static bool holds(struct gb_simstore *sim, uint64_t number, const char *text)
 {
     struct goblin_buffer value = {};
@@ -152,6 +175,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         GB_ON_A_SIMULATED_DISK(nowait_change__builds_on_a_deferred_batch_only_once_that_is_saved),
+        GB_ON_A_SIMULATED_DISK(
+            nowait_change__checks_its_condition_after_a_batch_was_saved_in_passing),
         GB_ON_A_SIMULATED_DISK(blocking_change__survives_a_kill_only_with_the_batch_behind_it),
         GB_ON_A_SIMULATED_DISK(try_commit__needs_no_blocking_batch_before_it),
     };
