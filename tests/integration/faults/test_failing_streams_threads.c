@@ -59,8 +59,9 @@ static void *stream_many(void *arg)
     return NULL;
 }
 
-/* Two writes fail, early and late, so that the drive is not given up. Returns the rescues. */
-static uint64_t stream_through_two_errors(struct gb_simstore *sim)
+/* Two writes fail, early and late, so that the drive is not given up. Returns whether both were
+ * writes of segments, and one at least needed a rescue. */
+static bool stream_through_two_errors(struct gb_simstore *sim)
 {
     sim->options.dir_count = 1;
     sim->options.size_bytes = 96 * GB_MIB;
@@ -69,10 +70,10 @@ static uint64_t stream_through_two_errors(struct gb_simstore *sim)
     sim->options.flush_ms = 20;
     gb_simstore_open(sim);
     assert_int_equal(gb_maintenance_start(sim->store), 0);
-    simdisk_fail_nth(sim->disk, SIMDISK_WRITE, 60);
     pthread_t threads[THREADS];
     struct job jobs[THREADS];
     for (unsigned round = 0; round < 2; round++) {
+        simdisk_fail_nth(sim->disk, SIMDISK_WRITE, round == 0 ? 60 : 100);
         for (unsigned i = 0; i < THREADS; i++) {
             jobs[i] = (struct job){.sim = sim, .thread = i, .rc = GOBLIN_OK};
             assert_int_equal(pthread_create(&threads[i], NULL, stream_many, &jobs[i]), 0);
@@ -81,22 +82,25 @@ static uint64_t stream_through_two_errors(struct gb_simstore *sim)
             (void)pthread_join(threads[i], NULL);
             assert_int_equal(jobs[i].rc, GOBLIN_OK);
         }
-        simdisk_fail_nth(sim->disk, SIMDISK_WRITE, 100);
     }
-    struct goblin_stats stats = gb_simstore_stats(sim);
-    assert_int_equal(stats.write_errors, 2);
     for (unsigned i = 0; i < THREADS * VALUES; i++) {
         gb_simstore_expect(sim, 9 * i, size_of(i % VALUES), 9 * i);
     }
     gb_maintenance_stop(sim->store);
-    return stats.streams_rescued + stats.blocks_rescued;
+    const struct goblin_stats stats = gb_simstore_stats(sim);
+    struct simdisk_counts counts;
+    simdisk_counts(sim->disk, &counts);
+    assert_int_equal(counts.failed, 2);
+    assert_int_equal(stats.write_errors + counts.side.failed_writes, 2);
+    return stats.write_errors == 2 && stats.streams_rescued + stats.blocks_rescued > 0;
 }
 
-/* The threads decide which writes fail. Both may be headers or footers, which need no rescue. */
+/* The threads decide which writes fail. Headers and footers need no rescue, and the maintenance
+ * thread's writes of the file STATE do not count as the device's. */
 static void streams__go_on_in_many_threads(void **state)
 {
-    for (unsigned tries = 1; stream_through_two_errors(*state) == 0; tries++) {
-        assert_true(tries < 5);
+    for (unsigned tries = 1; !stream_through_two_errors(*state); tries++) {
+        assert_true(tries < 10);
         assert_int_equal(gb_simstore_teardown(state), 0);
         assert_int_equal(gb_simstore_setup(state), 0);
     }

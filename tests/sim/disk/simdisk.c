@@ -577,6 +577,8 @@ int64_t simdisk_write_locked(struct simdisk *disk, struct sim_file *file, const 
     if (gate == SIM_GATE_GO && is_side_file(file)) {
         disk->counts.side.writes++;
         disk->counts.side.written_bytes += len;
+    } else if (is_side_file(file)) {
+        disk->counts.side.failed_writes++;
     }
     disk->counts.written_bytes += gate == SIM_GATE_GO ? len : 0;
     return gate == SIM_GATE_GO ? (int64_t)len : error_of(disk, gate);

@@ -151,6 +151,7 @@ struct simdisk_counts {
         uint64_t read_bytes;
         uint64_t written_bytes;
         uint64_t writes;
+        uint64_t failed_writes;
         uint64_t syncs;
     } side;
 };
