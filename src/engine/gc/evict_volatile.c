@@ -253,15 +253,27 @@ static int visit_record(void *arg, const struct gb_entry *entry)
     return evict_object(step, entry);
 }
 
-/* Takes a step from the record at offset `from`, in the segment of `step->mover`. It first
- * *settles* the batches, that is, makes them durable and records them as complete, so that their
- * objects can be evicted. Returns 0 or an error. */
+/* *Settles* the batches, that is, makes them durable and records them as complete, so that their
+ * objects can be evicted. Returns 0 or an error other than -ENOSPC. A step is repeated at once
+ * after that error, because a collection can free space in the log. Here it would mean that the
+ * file system is full, which calls for a pause like any other failure. */
+static int settle_batches(struct goblin *store)
+{
+    if (gb_batches_are_settled(&store->batches)) {
+        return 0;
+    }
+    const int rc = gb_batches_settle(store);
+    return rc == -ENOSPC ? -EIO : rc;
+}
+
+/* Takes a step from the record at offset `from`, in the segment of `step->mover`. Returns 0,
+ * -ENOSPC if the log has no space for a tombstone, or another error. */
 static int walk_from(struct volatile_step *step, uint64_t from, uint64_t max_moved_bytes)
 {
     struct goblin *store = step->store;
     struct gb_mover *mover = &step->mover;
     step->limits = gb_reinsertion_begin(mover, max_moved_bytes);
-    int rc = gb_batches_are_settled(&store->batches) ? 0 : gb_batches_settle(store);
+    int rc = settle_batches(store);
     if (rc >= 0) {
         rc = gb_stretch_begin(&step->walk, store, mover->segment, from);
     }

@@ -10,6 +10,8 @@
 #include <errno.h>
 #include <string.h>
 
+#include <goblin/batch.h>
+
 #include "base/parts.h"
 #include "engine/maintenance.h"
 #include "lib/pattern.h"
@@ -282,6 +284,56 @@ static void gauges__count_parts_as_lasting_only_while_their_owner_is(void **stat
     assert_in_range(gb_simstore_stats(sim).lasting_bytes, 20 * 180000, 20 * 190000);
 }
 
+static uint64_t failures_after_ticks(struct gb_simstore *sim, unsigned ticks, int64_t step_ms)
+{
+    for (unsigned i = 0; i < ticks; i++) {
+        sim->now_ms += step_ms;
+        simdisk_pass_time(sim->disk, (uint64_t)step_ms * 1000);
+        gb_maintenance_tick(sim->store);
+    }
+    struct simdisk_counts counts;
+    simdisk_counts(sim->disk, &counts);
+    return counts.failed;
+}
+
+/* An eviction first records the completed batches in a file, for which the file system may have no
+ * space. The cleaner must then pause between its attempts, and evict again once there is space. */
+static void check_full_file_system(struct gb_simstore *sim, size_t key_len, size_t size)
+{
+    const uint64_t pages = 25000;
+    put_range(sim, FIRST_PAGE, pages, key_len, size);
+    struct goblin_change batch[] = {{.key = GOBLIN_LITERAL("a")}, {.key = GOBLIN_LITERAL("b")}};
+    assert_int_equal(goblin_batch_commit(sim->store, batch, 2, GOBLIN_DURABILITY_NONE, NULL),
+                     GOBLIN_OK);
+    simdisk_outage(sim->disk, 1u << SIMDISK_NAME, -ENOSPC);
+    uint64_t next = FIRST_PAGE + pages;
+    while (put(sim, next, key_len, size) == GOBLIN_OK) {
+        next++;
+        assert_true(next < FIRST_PAGE + 2 * pages);
+    }
+    const uint64_t failures = failures_after_ticks(sim, 50, 0);
+    assert_true(failures > 0);
+    assert_int_equal(failures_after_ticks(sim, 5, 0), failures);
+
+    simdisk_outage(sim->disk, 0, 0);
+    (void)failures_after_ticks(sim, 30, 1000);
+    put_range(sim, next, pages, key_len, size);
+}
+
+static void disk__pauses_evictions_while_the_file_system_is_full(void **state)
+{
+    open_volatile(*state, GOBLIN_INDEX_HASHED, 24 * GB_MIB);
+    check_full_file_system(*state, 20, 2000);
+}
+
+static void memory__pauses_evictions_while_the_file_system_is_full(void **state)
+{
+    struct gb_simstore *sim = *state;
+    sim->options.memory_bytes = 16 * GB_MIB;
+    open_volatile(sim, GOBLIN_INDEX_HASHED, 96 * GB_MIB);
+    check_full_file_system(sim, 1000, 1);
+}
+
 static void mode__must_match_the_store(void **state)
 {
     struct gb_simstore *sim = *state;
@@ -308,6 +360,8 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(less_memory_after_a_kill__keeps_what_lost_its_expiry_later),
         GB_ON_A_SIMULATED_DISK(parts__leave_with_their_owner_and_only_then),
         GB_ON_A_SIMULATED_DISK(gauges__count_parts_as_lasting_only_while_their_owner_is),
+        GB_ON_A_SIMULATED_DISK(disk__pauses_evictions_while_the_file_system_is_full),
+        GB_ON_A_SIMULATED_DISK(memory__pauses_evictions_while_the_file_system_is_full),
         GB_ON_A_SIMULATED_DISK(mode__must_match_the_store),
     };
     return gb_fixture_run("volatile", tests);
