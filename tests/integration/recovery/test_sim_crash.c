@@ -396,6 +396,22 @@ static void checker__lets_nothing_durably_deleted_come_back(void **state)
     simkey_fini(&key);
 }
 
+static void checker__lets_a_value_whose_delete_failed_come_back_until_one_succeeds(void **state)
+{
+    (void)state;
+    struct simkey key = three_states();
+    const struct simstate forgotten = {.unrecorded = true};
+    simkey_append(&key, &forgotten, GOBLIN_DURABILITY_NONE);
+    assert_true(sees(&key, SIMCRASH_KILL, 0));
+    assert_false(sees(&key, SIMCRASH_NONE, 3));
+    assert_false(sees(&key, SIMCRASH_KILL, 1));
+    assert_true(sees(&key, SIMCRASH_KILL, 3));
+    simkey_append(&key, &forgotten, GOBLIN_DURABILITY_NONE);
+    simkey_append(&key, &(struct simstate){}, GOBLIN_DURABILITY_WRITTEN);
+    assert_false(sees(&key, SIMCRASH_KILL, 3));
+    simkey_fini(&key);
+}
+
 /* What they alone hold may be out of date, and nothing says so. */
 static void drives__that_missed_an_opening_never_come_back_alone(void **state)
 {
@@ -460,6 +476,7 @@ int main(void)
         cmocka_unit_test(checker__knows_what_each_crash_may_leave),
         cmocka_unit_test(checker__remembers_what_a_kill_left_and_a_power_cut_may_undo),
         cmocka_unit_test(checker__lets_nothing_durably_deleted_come_back),
+        cmocka_unit_test(checker__lets_a_value_whose_delete_failed_come_back_until_one_succeeds),
         cmocka_unit_test(drives__that_missed_an_opening_never_come_back_alone),
         cmocka_unit_test(life__is_the_same_for_the_same_seed),
     };

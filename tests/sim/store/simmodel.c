@@ -159,6 +159,15 @@ bool simkey_survives(struct simkey *key, enum simcrash crash, const struct gobli
     for (size_t i = 0; crash != SIMCRASH_NONE && i < key->count; i++) {
         key->states[i].deferred = false;
     }
+    /* The absence after a failed delete is not final (durability.md), because it has no tombstone.
+     * A checkpoint hides the value, but a later recovery replays the value's segment if the store
+     * has reopened that (recovery/resume.c). */
+    if (info == NULL && simkey_current(key)->unrecorded) {
+        if (crash == SIMCRASH_POWER) {
+            key->written = key->synced;
+        }
+        return true;
+    }
     switch (crash) {
     case SIMCRASH_KILL:
         return survive_kill(key, info, now_ms);
