@@ -44,14 +44,14 @@ static void free_buffers(struct goblin *store)
     gb_iomem_unmap(store->cleaning.moving.chunks, chunks_bytes(store));
     free(store->cleaning.moving.buffer);
     store->cleaning.moving = (struct gb_moving){.chunks = NULL};
-    gb_budget_refund(store, GB_ACCOUNT_OTHER, chunks_bytes(store) + buffer_bytes(store));
+    gb_budget_refund(store, GB_ACCOUNT_CLEANER, chunks_bytes(store) + buffer_bytes(store));
     gb_store_rebudget(store);
 }
 
 /* Allocates the read-ahead chunks and the copy buffer, and charges them to the memory budget. */
 static int alloc_buffers(struct goblin *store)
 {
-    (void)gb_budget_take(store, GB_ACCOUNT_OTHER, chunks_bytes(store) + buffer_bytes(store),
+    (void)gb_budget_take(store, GB_ACCOUNT_CLEANER, chunks_bytes(store) + buffer_bytes(store),
                          UINT64_MAX);
     store->cleaning.moving.chunks = gb_iomem_map(chunks_bytes(store));
     store->cleaning.moving.buffer = malloc(buffer_bytes(store));

@@ -12,6 +12,7 @@
 #include <goblin/resize.h>
 
 #include "base/rng.h"
+#include "engine/gc/relocate.h"
 #include "engine/log/batches.h"
 #include "engine/maintenance.h"
 #include "engine/resize/resize.h"
@@ -136,6 +137,43 @@ static void full_store__refuses_only_what_needs_memory(void **state)
         assert_int_equal(goblin_delete(sim->store, key_at(&key, i, false), NULL), GOBLIN_OK);
     }
     assert_in_range(fill(sim, count, false) - count, count / 10, count / 2);
+}
+
+/* Like fill, but continues for as long as compactions free memory for more keys. */
+static uint64_t fill_completely(struct gb_simstore *sim, uint64_t first)
+{
+    uint64_t end = first;
+    for (unsigned refusals = 0; refusals < 1000; refusals++) {
+        end = fill(sim, end, false);
+    }
+    return end;
+}
+
+/* The store is filled while the cleaner is idle, and has not allocated its buffers. */
+static void full_store__replaces_deleted_keys_while_the_cleaner_works(void **state)
+{
+    struct gb_simstore *sim = *state;
+    struct long_key key;
+    sim->options.mode = GOBLIN_MODE_STORE;
+    sim->options.index = GOBLIN_INDEX_PACKED;
+    sim->options.memory_bytes = 16 * GB_MIB;
+    sim->options.size_bytes = 96 * GB_MIB;
+    gb_simstore_open(sim);
+    const uint64_t count = fill_completely(sim, 0);
+    assert_null(sim->store->cleaning.moving.chunks);
+    for (uint64_t i = 0; sim->store->cleaning.moving.chunks == NULL; i++) {
+        assert_int_equal(put(sim->store, gb_rng_mix(i) % count, false), GOBLIN_OK);
+    }
+    const uint64_t deleted = count / 100;
+    for (uint64_t i = 0; i < deleted; i++) {
+        assert_int_equal(goblin_delete(sim->store, key_at(&key, i, false), NULL), GOBLIN_OK);
+    }
+    const uint64_t end = fill_completely(sim, count);
+    assert_true(end - count >= deleted);
+    assert_non_null(sim->store->cleaning.moving.chunks);
+    gb_mover_trim(sim->store, 0); /* as when the cleaner is idle again */
+    assert_null(sim->store->cleaning.moving.chunks);
+    assert_int_equal(fill_completely(sim, end), end);
 }
 
 /* Keys that arrive in order fill the leaves completely, but recovery replays them lane by lane. */
@@ -684,6 +722,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         GB_ON_A_SIMULATED_DISK(full_store__refuses_only_what_needs_memory),
+        GB_ON_A_SIMULATED_DISK(full_store__replaces_deleted_keys_while_the_cleaner_works),
         GB_ON_A_SIMULATED_DISK(full_store__opens_again_in_the_same_memory),
         GB_ON_A_SIMULATED_DISK(full_store__opens_again_after_its_keys_were_replaced),
         GB_ON_A_SIMULATED_DISK(full_store__opens_again_after_a_clear),

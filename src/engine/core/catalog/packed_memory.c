@@ -133,8 +133,10 @@ static uint64_t whole_limit(const struct goblin *store)
             memory_left(store, gb_budget_remaining_bytes(store), store->budget.plan.working_bytes);
         limit -= gb_memory_share(GB_MEMORY_TREE_OVERDRAFT, limit);
     } else if (store->packed->stage == GB_PACKED_SERVING) {
-        /* Idle lanes count as busy, so that the limit does not depend on the writers' speed. */
-        uint64_t uncharged = uncharged_bytes(store);
+        /* The limit must not follow the buffers that are freed while idle, or a full store would be
+         * above it whenever they are allocated again. As in the plan (memory_plan.h), the lanes
+         * always count as busy, and the cleaner as idle. Its reserve is kept in either case. */
+        uint64_t uncharged = uncharged_bytes(store) + atomic_load(&store->budget.cleaner);
         uncharged -= gb_min(uncharged, gb_budget_idle_lane_bytes(store));
         limit = serving_limit(store, uncharged);
     } else {

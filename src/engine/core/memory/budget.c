@@ -65,6 +65,7 @@ static struct counters counters_of(struct gb_budget *budget, enum gb_budget_acco
         [GB_ACCOUNT_OTHER] = {&budget->other, NULL},
         [GB_ACCOUNT_LOANS] = {&budget->other, &budget->lent},
         [GB_ACCOUNT_SCANS] = {&budget->other, &budget->scans},
+        [GB_ACCOUNT_CLEANER] = {&budget->other, &budget->cleaner},
     };
     return counters[account];
 }

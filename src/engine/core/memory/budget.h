@@ -31,8 +31,9 @@ enum gb_budget_account {
     GB_ACCOUNT_LANES, /* the lanes' buffers, which also count as GB_ACCOUNT_WRITE */
     GB_ACCOUNT_READ,
     GB_ACCOUNT_OTHER,
-    GB_ACCOUNT_LOANS, /* lent to the program; counts as OTHER, but uses none of its reserve */
-    GB_ACCOUNT_SCANS, /* scans of keys; counts as OTHER, but a cache evicts no key for it */
+    GB_ACCOUNT_LOANS,   /* lent to the program; counts as OTHER, but uses none of its reserve */
+    GB_ACCOUNT_SCANS,   /* scans of keys; counts as OTHER, but a cache evicts no key for it */
+    GB_ACCOUNT_CLEANER, /* the cleaner's buffers, which also count as OTHER */
 };
 
 /* Shrinks the arena and charges `bytes` to `account`. Returns false if the account would exceed

@@ -42,6 +42,7 @@ struct gb_budget {
     _Atomic uint64_t other;    /* all other buffers and tables */
     _Atomic uint64_t lent;     /* the part of `other` that the application has borrowed */
     _Atomic uint64_t scans;    /* the part of `other` for the pages of scans */
+    _Atomic uint64_t cleaner;  /* the part of `other` for the cleaner's buffers */
     _Atomic uint64_t lanes;    /* the part of `write` that buffers the lanes, the logs on disk */
     _Atomic uint64_t incoming; /* being freed by the arena for an account; not yet charged */
     _Atomic uint64_t incoming_reserved; /* likewise, but covered by `reserved.other` */
