@@ -75,6 +75,14 @@ static bool needs_sync(const struct gb_emptied *emptied)
     return !segment->cleaning.replacements_synced || emptied->moved || hides_older;
 }
 
+/* A segment that failed before its first record has nothing to wait for, and may be the only space
+ * in which its lane can recover. One that an open has found without records may still hold extents,
+ * whose EXTENT records were lost in a failed write. */
+static bool is_unused(const struct gb_segment *segment)
+{
+    return atomic_load(&segment->appended_bytes) == 0 && !segment->writing.has_extents;
+}
+
 /* Lets recovery count the ordered streams without the extents in any of the victims. */
 static int release_extents(struct goblin *store, const struct gb_emptied_group *group)
 {
@@ -119,10 +127,7 @@ void gb_release_sync(struct goblin *store, struct gb_emptied_group *group)
             rc = unsettled;
         }
         bool evicted = may_evict_without_sync(&group->entries[i]);
-        /* A segment that failed before its first record has nothing to wait for, and may be the
-         * only space in which its lane can recover. */
-        bool unused = atomic_load(&victim->segment->appended_bytes) == 0;
-        group->entries[i].error = evicted || unused ? 0 : rc;
+        group->entries[i].error = evicted || is_unused(victim->segment) ? 0 : rc;
         if (group->entries[i].error < 0) {
             victim->segment->cleaning.sync_failures++;
         }

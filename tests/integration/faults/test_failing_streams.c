@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/gc/reclaim.h"
 #include "engine/maintenance.h"
 #include "engine/write/writer_internal.h"
 #include "lib/pattern.h"
@@ -281,6 +282,60 @@ static void stream__turns_away_from_a_segment_that_has_failed(void **state)
     take_down(sim);
 }
 
+/* Stores key 0 as a stream, and loses the record that lists its first extent in a failed write.
+ * Returns that extent's segment, in which the open after a power cut finds no record at all. */
+static struct gb_segment *store_unlisted_extent(struct gb_simstore *sim)
+{
+    struct streams streams = {.sim = sim, .seed = 10};
+    struct gb_key key;
+    assert_int_equal(
+        goblin_writer_begin(&streams.writers[0], sim->store, gb_key_at(&key, 0), sizes[0], NULL),
+        GOBLIN_OK);
+    streams.written[1] = streams.written[2] = ALL; /* the other streams do not exist */
+    assert_int_equal(write_all(&streams, 2 * PIECE), GOBLIN_OK);
+    assert_int_equal(gb_writer_wait(streams.writers[0]), 0);
+    const uint32_t slot = streams.writers[0]->room.segment->slot;
+    simdisk_fail_nth(sim->disk, SIMDISK_WRITE, 1);
+    assert_int_equal(goblin_flush(sim->store), GOBLIN_OK);
+    assert_int_equal(write_all(&streams, ALL), GOBLIN_OK);
+    assert_int_equal(goblin_writer_commit(streams.writers[0], NULL), GOBLIN_OK);
+    assert_int_equal(goblin_sync(sim->store), GOBLIN_OK);
+    char path[256];
+    assert_int_equal(gb_segment_path(&sim->store->segments, slot, path, sizeof(path)), 0);
+    assert_int_equal(simdisk_flip(sim->disk, path, GB_SEGMENT_HEADER, 4), 0); /* if it got there */
+    cut_power(sim);
+    struct gb_segment *segment = &sim->store->segments.table[slot];
+    assert_int_equal(atomic_load(&segment->appended_bytes), 0);
+    assert_true(atomic_load(&segment->live_bytes) > 0);
+    return segment;
+}
+
+/* What makes the extent obsolete, its copy or a new value, must be synced before it is wiped. */
+static void unlisted_extent__stays_until_its_replacement_is_synced(void **state)
+{
+    (void)state;
+    for (unsigned is_replaced = 0; is_replaced < 2; is_replaced++) {
+        struct gb_simstore *sim = set_up(1);
+        struct gb_segment *segment = store_unlisted_extent(sim);
+        if (is_replaced) {
+            gb_simstore_put(sim, 0, 100);
+        }
+        simdisk_fail_nth(sim->disk, SIMDISK_SYNC,
+                         is_replaced ? 1 : 2); /* the first is the copy's */
+        (void)gb_reclaim_segment(sim->store, segment);
+        struct simdisk_counts counts;
+        simdisk_counts(sim->disk, &counts);
+        assert_int_equal(counts.failed, 2);
+        assert_int_equal(segment->status, GB_SEGMENT_SEALED);
+        cut_power(sim);
+        assert_true(gb_simstore_has(sim, 0));
+        if (!is_replaced) {
+            gb_simstore_expect(sim, 0, sizes[0], 10);
+        }
+        take_down(sim);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -291,6 +346,7 @@ int main(void)
         cmocka_unit_test(stream__hears_of_it_when_its_bytes_are_lost),
         cmocka_unit_test(stream__is_not_moved_with_wrong_bytes),
         cmocka_unit_test(stream__turns_away_from_a_segment_that_has_failed),
+        cmocka_unit_test(unlisted_extent__stays_until_its_replacement_is_synced),
     };
     return cmocka_run_group_tests_name("failing_streams", tests, NULL, NULL);
 }
