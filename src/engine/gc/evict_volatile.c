@@ -56,6 +56,7 @@ struct volatile_step {
     uint64_t objects; /* that were moved or evicted */
     uint64_t moved;
     bool has_ended_early;
+    bool is_log_full; /* a tombstone has found no space */
 };
 
 /* ---- one object ------------------------------------------------------------------------------ */
@@ -112,6 +113,7 @@ static int delete_object(struct volatile_step *step, struct goblin_slice key, ui
     };
     gb_lane_lock(lane);
     int rc = gb_lane_begin(lane, &append);
+    step->is_log_full = rc == -ENOSPC;
     if (rc == 0) {
         struct gb_lookup lookup;
         const struct gb_item *item = gb_catalog_lock(store, key.data, key.len, &lookup);
@@ -253,27 +255,17 @@ static int visit_record(void *arg, const struct gb_entry *entry)
     return evict_object(step, entry);
 }
 
-/* *Settles* the batches, that is, makes them durable and records them as complete, so that their
- * objects can be evicted. Returns 0 or an error other than -ENOSPC. A step is repeated at once
- * after that error, because a collection can free space in the log. Here it would mean that the
- * file system is full, which calls for a pause like any other failure. */
-static int settle_batches(struct goblin *store)
-{
-    if (gb_batches_are_settled(&store->batches)) {
-        return 0;
-    }
-    const int rc = gb_batches_settle(store);
-    return rc == -ENOSPC ? -EIO : rc;
-}
-
-/* Takes a step from the record at offset `from`, in the segment of `step->mover`. Returns 0,
- * -ENOSPC if the log has no space for a tombstone, or another error. */
+/* Takes a step from the record at offset `from`, in the segment of `step->mover`. It first
+ * *settles* the batches, that is, makes them durable and records them as complete, so that their
+ * objects can be evicted. Returns 0 or an error. That is -ENOSPC only if the log had no space for a
+ * tombstone, which a collection can cure. The same error from a full file system calls for a pause
+ * like any other failure, and is returned as -EIO. */
 static int walk_from(struct volatile_step *step, uint64_t from, uint64_t max_moved_bytes)
 {
     struct goblin *store = step->store;
     struct gb_mover *mover = &step->mover;
     step->limits = gb_reinsertion_begin(mover, max_moved_bytes);
-    int rc = settle_batches(store);
+    int rc = gb_batches_are_settled(&store->batches) ? 0 : gb_batches_settle(store);
     if (rc >= 0) {
         rc = gb_stretch_begin(&step->walk, store, mover->segment, from);
     }
@@ -293,7 +285,7 @@ static int walk_from(struct volatile_step *step, uint64_t from, uint64_t max_mov
         struct gb_lane *lane = &store->lanes[mover->segment->lane];
         rc = gb_lane_synced(lane, gb_lane_serial(lane));
     }
-    return rc;
+    return rc == -ENOSPC && !step->is_log_full ? -EIO : rc;
 }
 
 /* A segment can count objects that no walk finds: those of a cleared group, or in a bad block. It

@@ -296,20 +296,23 @@ static uint64_t failures_after_ticks(struct gb_simstore *sim, unsigned ticks, in
     return counts.failed;
 }
 
-/* An eviction first records the completed batches in a file, for which the file system may have no
- * space. The cleaner must then pause between its attempts, and evict again once there is space. */
-static void check_full_file_system(struct gb_simstore *sim, size_t key_len, size_t size)
+/* An eviction records the completed batches in a file, and reads a segment. If operations of either
+ * `kind` fail with ENOSPC, the cleaner must pause between its attempts, and evict again once they
+ * work. */
+static void check_lack_of_space(struct gb_simstore *sim, enum simdisk_kind kind, size_t key_len,
+                                size_t size)
 {
     const uint64_t pages = 25000;
-    put_range(sim, FIRST_PAGE, pages, key_len, size);
+    const uint64_t first = FIRST_PAGE * (1 + kind);
+    put_range(sim, first, pages, key_len, size);
     struct goblin_change batch[] = {{.key = GOBLIN_LITERAL("a")}, {.key = GOBLIN_LITERAL("b")}};
     assert_int_equal(goblin_batch_commit(sim->store, batch, 2, GOBLIN_DURABILITY_NONE, NULL),
                      GOBLIN_OK);
-    simdisk_outage(sim->disk, 1u << SIMDISK_NAME, -ENOSPC);
-    uint64_t next = FIRST_PAGE + pages;
+    simdisk_outage(sim->disk, 1u << kind, -ENOSPC);
+    uint64_t next = first + pages;
     while (put(sim, next, key_len, size) == GOBLIN_OK) {
         next++;
-        assert_true(next < FIRST_PAGE + 2 * pages);
+        assert_true(next < first + 2 * pages);
     }
     const uint64_t failures = failures_after_ticks(sim, 50, 0);
     assert_true(failures > 0);
@@ -323,7 +326,8 @@ static void check_full_file_system(struct gb_simstore *sim, size_t key_len, size
 static void disk__pauses_evictions_while_the_file_system_is_full(void **state)
 {
     open_volatile(*state, GOBLIN_INDEX_HASHED, 24 * GB_MIB);
-    check_full_file_system(*state, 20, 2000);
+    check_lack_of_space(*state, SIMDISK_NAME, 20, 2000);
+    check_lack_of_space(*state, SIMDISK_READ, 20, 2000);
 }
 
 static void memory__pauses_evictions_while_the_file_system_is_full(void **state)
@@ -331,7 +335,8 @@ static void memory__pauses_evictions_while_the_file_system_is_full(void **state)
     struct gb_simstore *sim = *state;
     sim->options.memory_bytes = 16 * GB_MIB;
     open_volatile(sim, GOBLIN_INDEX_HASHED, 96 * GB_MIB);
-    check_full_file_system(sim, 1000, 1);
+    check_lack_of_space(sim, SIMDISK_NAME, 1000, 1);
+    check_lack_of_space(sim, SIMDISK_READ, 1000, 1);
 }
 
 static void mode__must_match_the_store(void **state)
