@@ -163,9 +163,6 @@ bool simkey_survives(struct simkey *key, enum simcrash crash, const struct gobli
      * A checkpoint hides the value, but a later recovery replays the value's segment if the store
      * has reopened that (recovery/resume.c). */
     if (info == NULL && simkey_current(key)->unrecorded) {
-        if (crash == SIMCRASH_POWER) {
-            key->written = key->synced;
-        }
         return true;
     }
     switch (crash) {
