@@ -134,8 +134,8 @@ static uint64_t whole_limit(const struct goblin *store)
         limit -= gb_memory_share(GB_MEMORY_TREE_OVERDRAFT, limit);
     } else if (store->packed->stage == GB_PACKED_SERVING) {
         /* The limit must not follow the buffers that are freed while idle, or a full store would be
-         * above it whenever they are allocated again. As in the plan (memory_plan.h), the lanes
-         * always count as busy, and the cleaner as idle. Its reserve is kept in either case. */
+         * above it whenever they are allocated again. So the lanes always count as busy, and
+         * the cleaner as idle. Its reserve is kept in either case. */
         uint64_t uncharged = uncharged_bytes(store) + atomic_load(&store->budget.cleaner);
         uncharged -= gb_min(uncharged, gb_budget_idle_lane_bytes(store));
         limit = serving_limit(store, uncharged);

@@ -378,8 +378,8 @@ bool gb_budget_take(struct goblin *store, enum gb_budget_account account, uint64
                     uint64_t max_bytes)
 {
     _Atomic uint64_t *part = counters_of(&store->budget, account).part;
-    /* A scan's page is counted in advance, or a cache would evict during the grant. */
-    bool in_advance = account == GB_ACCOUNT_SCANS;
+    /* These two parts must not lower a limit on keys, even during the grant. */
+    bool in_advance = account == GB_ACCOUNT_SCANS || account == GB_ACCOUNT_CLEANER;
     if (in_advance) {
         atomic_fetch_add(part, bytes);
     }
