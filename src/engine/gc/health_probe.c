@@ -154,7 +154,13 @@ static int probe_writes(struct goblin *store, unsigned drive)
     }
     struct gb_segment *in_use = write_error == 0 ? find_in_use(store, drive, 0) : NULL;
     if (in_use != NULL) {
-        return rewrite_header(store, in_use);
+        /* Like the probe of an empty segment, this needs reads too. If the two disagreed during an
+         * outage of reads, the outage of writes would end and begin again with the free space. */
+        const int rc = rewrite_header(store, in_use);
+        if (rc < 0) {
+            return rc;
+        }
+        return gb_health_probe_reads(store, drive);
     }
     return write_error < 0 ? write_error : open_error;
 }

@@ -21,6 +21,7 @@
 #define READS  (1u << SIMDISK_READ)
 #define WRITES (1u << SIMDISK_WRITE)
 #define SYNCS  (1u << SIMDISK_SYNC)
+#define NAMES  (1u << SIMDISK_NAME)
 
 struct scene {
     struct gb_simstore *sim;
@@ -72,12 +73,17 @@ static void begin(struct scene *scene, unsigned keys)
     assert_int_equal(goblin_sync(sim->store), GOBLIN_OK);
 }
 
-static void recover(struct gb_simstore *sim)
+static void pass_half_a_minute(struct gb_simstore *sim)
 {
     for (unsigned second = 0; second < 30; second++) {
         sim->now_ms += 1000;
         gb_maintenance_tick(sim->store);
     }
+}
+
+static void recover(struct gb_simstore *sim)
+{
+    pass_half_a_minute(sim);
     struct goblin_stats stats = gb_simstore_stats(sim);
     assert_int_equal(stats.reads_failing + stats.writes_failing, 0);
     assert_int_equal(stats.segments_lost, 0);
@@ -233,6 +239,29 @@ static void failed_sync__is_repaired_in_place_under_an_idle_stream(void **state)
     expect_all(&scene);
 }
 
+/* No file can be created, so the write probe has no empty segment, and uses one with records. */
+static void write_outage__ends_only_once_the_drive_can_be_read_too(void **state)
+{
+    struct scene scene = {.sim = *state};
+    struct gb_simstore *sim = scene.sim;
+    sim->options.lanes = 1;
+    begin(&scene, 4);
+    simdisk_outage(sim->disk, NAMES, -EIO);
+    for (unsigned i = 0; put(&scene, 0, GOBLIN_DURABILITY_WRITTEN) == GOBLIN_OK; i++) {
+        assert_true(i < 1000); /* uses up the files that exist */
+    }
+    simdisk_outage(sim->disk, NAMES | SYNCS, -EIO);
+    assert_int_equal(goblin_sync(sim->store), -EIO);
+    pass_half_a_minute(sim);
+    assert_int_equal(gb_outage_error(&sim->store->drives[0].write_outage), -EIO);
+    simdisk_outage(sim->disk, NAMES | READS, -EIO);
+    pass_half_a_minute(sim);
+    assert_int_equal(gb_outage_error(&sim->store->drives[0].write_outage), -EIO);
+    simdisk_outage(sim->disk, 0, 0);
+    recover(sim);
+    expect_all(&scene);
+}
+
 static void failed_delete__still_hides_the_value_in_a_cache(void **state)
 {
     struct gb_simstore *sim = *state;
@@ -361,6 +390,7 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(failed_sync__is_repaired_in_place_under_an_idle_stream),
         GB_ON_A_SIMULATED_DISK(read_outage__of_one_drive_makes_a_cache_evict_nothing),
         GB_ON_A_SIMULATED_DISK(recurring_errors__do_not_flood_the_log),
+        GB_ON_A_SIMULATED_DISK(write_outage__ends_only_once_the_drive_can_be_read_too),
         GB_ON_A_SIMULATED_DISK(failed_delete__still_hides_the_value_in_a_cache),
         GB_ON_A_SIMULATED_DISK(bad_block_after_a_crash__is_given_up_only_on_request),
         GB_ON_A_SIMULATED_DISK(bad_block_after_a_crash__brings_no_older_value_into_a_cache),
