@@ -33,13 +33,16 @@ def slow_downloads_are_all_admitted(kind, store, behaviour, count):
         protocol = site.protocols()[0]
         for _ in range(5):
             assert request(protocol, [protocol.get(site.large)], CONTENT_BYTES) == "served"
+        # These fast downloads have borrowed socket memory, which the crowd needs for its connections.
+        until(lambda: site.metric("connections") == 1, "the first connections to close", TIMEOUT_S)
         crowd = [behaviour(site, protocol, number) for number in range(count)]
         for client in crowd:
             stack.callback(client.close)
         until(lambda: [client.step() for client in crowd] and all(c.received or c.ended for c in crowd),
               "the downloads to begin", TIMEOUT_S, STEP_S)
         statuses = collections.Counter(bytes(client.received[9:12]) for client in crowd)
-        assert statuses == {b"200": count}, statuses
+        assert statuses == {b"200": count}, (
+            statuses, re.findall(r"goblin_server_(?:closed|rejected)_total.* [1-9].*", site.page("metrics")))
         check_service(site, True)
         check_memory(site)
 
