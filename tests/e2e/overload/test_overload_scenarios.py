@@ -33,7 +33,7 @@ def slow_downloads_are_all_admitted(kind, store, behaviour, count):
         protocol = site.protocols()[0]
         for _ in range(5):
             assert request(protocol, [protocol.get(site.large)], CONTENT_BYTES) == "served"
-        # These fast downloads have borrowed socket memory, which the crowd needs for its connections.
+        # Until they close, these fast downloads may hold socket memory that the crowd needs.
         until(lambda: site.metric("connections") == 1, "the first connections to close", TIMEOUT_S)
         crowd = [behaviour(site, protocol, number) for number in range(count)]
         for client in crowd:
