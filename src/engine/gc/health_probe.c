@@ -66,20 +66,43 @@ int gb_health_probe_reads(struct goblin *store, unsigned drive)
     return rc;
 }
 
-/* Writes a segment's second header again, unchanged, and syncs it. This is the write probe for a
- * drive without a usable empty segment. */
-static int rewrite_header(struct goblin *store, struct gb_segment *segment)
+static int sync_header(struct goblin *store, struct gb_segment *segment)
 {
-    int rc = gb_headers_write(store, segment, 1);
-    if (rc < 0 || !atomic_load(&segment->health.unsafe)) {
-        if (rc < 0) {
-            return rc;
-        }
+    if (!atomic_load(&segment->health.unsafe)) {
         return gb_segment_sync(&store->segments, segment);
     }
     gb_store_count_sync(store);
     /* gb_segment_sync would fail without trying. The segment stays unsafe. */
     return store->io->ops->file_sync(segment->file);
+}
+
+/*
+ * Writes a segment's second header again, unchanged, syncs it and reads it back. This is the write
+ * probe for a drive without a usable empty segment.
+ *
+ * The probe of an empty segment reads too. If the two disagreed during an outage of reads, the
+ * outage of writes would end and begin again with the free space. Each reads only what it has
+ * written, so that a bad block elsewhere cannot keep the drive from taking writes.
+ */
+static int rewrite_header(struct goblin *store, struct gb_segment *segment)
+{
+    const struct gb_io_ops *ops = store->io->ops;
+    int rc = gb_headers_write(store, segment, 1);
+    if (rc == 0) {
+        rc = sync_header(store, segment);
+    }
+    if (rc < 0) {
+        return rc;
+    }
+    alignas(GB_BLOCK) unsigned char block[GB_BLOCK];
+    const uint64_t offset = gb_segment_header_at(store->segments.segment_bytes, 1);
+    (void)ops->file_advise_away(segment->file);
+    const int64_t n = ops->file_read(segment->file, block, sizeof(block), offset);
+    if (n < 0) {
+        return gb_error_of_read(n);
+    }
+    gb_store_count_read(store, (uint64_t)n);
+    return 0;
 }
 
 /* ---- empty segments ------------------------------------------------------------------------ */
@@ -154,13 +177,7 @@ static int probe_writes(struct goblin *store, unsigned drive)
     }
     struct gb_segment *in_use = write_error == 0 ? find_in_use(store, drive, 0) : NULL;
     if (in_use != NULL) {
-        /* Like the probe of an empty segment, this needs reads too. If the two disagreed during an
-         * outage of reads, the outage of writes would end and begin again with the free space. */
-        const int rc = rewrite_header(store, in_use);
-        if (rc < 0) {
-            return rc;
-        }
-        return gb_health_probe_reads(store, drive);
+        return rewrite_header(store, in_use);
     }
     return write_error < 0 ? write_error : open_error;
 }

@@ -239,26 +239,48 @@ static void failed_sync__is_repaired_in_place_under_an_idle_stream(void **state)
     expect_all(&scene);
 }
 
-/* No file can be created, so the write probe has no empty segment, and uses one with records. */
-static void write_outage__ends_only_once_the_drive_can_be_read_too(void **state)
+/* Begins an outage of writes in which no file can be created. So the write probe has no empty
+ * segment, and uses one with records. */
+static void fail_writes_without_an_empty_segment(struct scene *scene)
 {
-    struct scene scene = {.sim = *state};
-    struct gb_simstore *sim = scene.sim;
+    struct gb_simstore *sim = scene->sim;
     sim->options.lanes = 1;
-    begin(&scene, 4);
+    begin(scene, 4);
     simdisk_outage(sim->disk, NAMES, -EIO);
-    for (unsigned i = 0; put(&scene, 0, GOBLIN_DURABILITY_WRITTEN) == GOBLIN_OK; i++) {
+    for (unsigned i = 0; put(scene, 0, GOBLIN_DURABILITY_WRITTEN) == GOBLIN_OK; i++) {
         assert_true(i < 1000); /* uses up the files that exist */
     }
     simdisk_outage(sim->disk, NAMES | SYNCS, -EIO);
     assert_int_equal(goblin_sync(sim->store), -EIO);
     pass_half_a_minute(sim);
     assert_int_equal(gb_outage_error(&sim->store->drives[0].write_outage), -EIO);
+}
+
+static void write_outage__ends_only_once_the_drive_can_be_read_too(void **state)
+{
+    struct scene scene = {.sim = *state};
+    struct gb_simstore *sim = scene.sim;
+    fail_writes_without_an_empty_segment(&scene);
     simdisk_outage(sim->disk, NAMES | READS, -EIO);
     pass_half_a_minute(sim);
     assert_int_equal(gb_outage_error(&sim->store->drives[0].write_outage), -EIO);
     simdisk_outage(sim->disk, 0, 0);
     recover(sim);
+    expect_all(&scene);
+}
+
+static void write_outage__ends_despite_a_bad_block_that_the_probe_does_not_write(void **state)
+{
+    struct scene scene = {.sim = *state};
+    struct gb_simstore *sim = scene.sim;
+    fail_writes_without_an_empty_segment(&scene);
+    char superblock[256];
+    (void)snprintf(superblock, sizeof(superblock), "%s/GOBLIN", sim->dirs[0]);
+    assert_int_equal(simdisk_unreadable(sim->disk, superblock, 0, GB_BLOCK), 0);
+    simdisk_outage(sim->disk, NAMES, -EIO);
+    pass_half_a_minute(sim);
+    assert_int_equal(gb_outage_error(&sim->store->drives[0].write_outage), 0);
+    simdisk_outage(sim->disk, 0, 0);
     expect_all(&scene);
 }
 
@@ -391,6 +413,8 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(read_outage__of_one_drive_makes_a_cache_evict_nothing),
         GB_ON_A_SIMULATED_DISK(recurring_errors__do_not_flood_the_log),
         GB_ON_A_SIMULATED_DISK(write_outage__ends_only_once_the_drive_can_be_read_too),
+        GB_ON_A_SIMULATED_DISK(
+            write_outage__ends_despite_a_bad_block_that_the_probe_does_not_write),
         GB_ON_A_SIMULATED_DISK(failed_delete__still_hides_the_value_in_a_cache),
         GB_ON_A_SIMULATED_DISK(bad_block_after_a_crash__is_given_up_only_on_request),
         GB_ON_A_SIMULATED_DISK(bad_block_after_a_crash__brings_no_older_value_into_a_cache),
