@@ -145,7 +145,7 @@ void expect_read(struct scene *scene, const struct client *client, struct goblin
 
 /* ---- scenes -------------------------------------------------------------------------------- */
 
-enum variant { PLAIN, LEASES, OLD_FOUNDERS, COLD };
+enum variant { PLAIN, LEASES, OLD_FOUNDERS, COLD, LONG_JOURNALS };
 
 static int create(void **state, unsigned voters, enum variant variant)
 {
@@ -156,6 +156,9 @@ static int create(void **state, unsigned voters, enum variant variant)
         &scene->result, voters);
     scene->world->node.lease_reads = variant == LEASES;
     scene->world->cold = variant == COLD;
+    if (variant == LONG_JOURNALS) {
+        scene->world->node.journal_entries = 16384;
+    }
     struct machine *machines = scene->world->machines;
     for (unsigned i = 0; i < voters; i++) {
         machine_start(&machines[i]);
@@ -187,6 +190,11 @@ int of_three_cold(void **state)
 int of_three_in_format_1(void **state)
 {
     return create(state, 3, OLD_FOUNDERS);
+}
+
+int of_three_with_long_journals(void **state)
+{
+    return create(state, 3, LONG_JOURNALS);
 }
 
 int of_four(void **state)

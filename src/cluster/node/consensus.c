@@ -430,9 +430,9 @@ void gb_consensus_start(struct gb_node *node)
     raft_set_election_timeout(raft, node->options.election_ms);
     raft_set_heartbeat_timeout(raft, (unsigned)gb_node_heartbeat_ms(node));
     raft_set_install_snapshot_timeout(raft, node->options.election_ms);
-    /* The archive can supply more at once than a follower's journal has space for. */
-    raft_set_max_inflight_entries(
-        raft, (unsigned)gb_min(GB_CONSENSUS_INFLIGHT, node->options.journal_entries / 2));
+    /* A follower gets at most this many entries in one round trip, so a distant one needs many. But
+     * the archive can supply more at once than the follower's journal has space for. */
+    raft_set_max_inflight_entries(raft, (unsigned)(node->options.journal_entries / 2));
     raft_set_capacity_threshold(raft, 0);
     start_from_journal(node, entries);
     announce_archive(node);

@@ -11,9 +11,6 @@
 
 static_assert(RAFT_VERSION_NUMBER == 2201, "the guards are those of libraft 0.22.1");
 
-/* The limit on unacknowledged entries for each follower, and on the entries in one step. */
-#define GB_CONSENSUS_INFLIGHT 512u
-
 struct gb_consensus {
     struct raft raft;
     uint64_t members_index; /* the index of the configuration in node->members */

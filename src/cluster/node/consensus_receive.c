@@ -12,6 +12,8 @@
 /* A follower accepts no more effects once its journal holds this share of a leader's limit. */
 #define FOLLOWER_FULL_PERCENT 150u
 #define RESULT_VERSION        2u
+/* libraft gets a longer append in several steps of at most this many entries. */
+#define STEP_ENTRIES          512u
 
 static void deliver(struct gb_node *node, struct gb_consensus_event *step, uint64_t from,
                     struct raft_message *message)
@@ -33,7 +35,7 @@ static unsigned decode_run(const struct gb_node *node, struct gb_inbuf *in,
     bool split = gb_consensus_has_guard(node, GB_GUARD_SPLIT_APPEND);
     unsigned count = 0;
     struct gb_inbuf ahead = *in;
-    while (count < GB_CONSENSUS_INFLIGHT && gb_message_next_entry(&ahead, &full_entries[count]) &&
+    while (count < STEP_ENTRIES && gb_message_next_entry(&ahead, &full_entries[count]) &&
            (count == 0 || full_entries[count].type != GB_ENTRY_MEMBERS || !split)) {
         *in = ahead;
         count++;
@@ -81,8 +83,8 @@ static void deliver_entries(struct gb_node *node, struct gb_consensus_event *ste
 static void append_run(struct gb_node *node, uint64_t from, struct gb_message *at,
                        struct gb_inbuf *in)
 {
-    struct gb_message_entry full_entries[GB_CONSENSUS_INFLIGHT];
-    struct raft_entry entries[GB_CONSENSUS_INFLIGHT];
+    struct gb_message_entry full_entries[STEP_ENTRIES];
+    struct raft_entry entries[STEP_ENTRIES];
     unsigned count = decode_run(node, in, full_entries);
     if (count > 0 && full_entries[0].type == GB_ENTRY_MEMBERS) {
         commit_earlier_change(node, at);

@@ -104,6 +104,20 @@ static void distant_member__stays_ready(void **state)
     }
 }
 
+/* The member's acknowledgements take longer and longer, until over 2,000 entries are committed in
+ * one round trip. The delay grows in steps, because a long silence would count as an absence. */
+static void distant_member__keeps_up_with_thousands_of_commits_in_a_round_trip(void **state)
+{
+    struct scene *scene = *state;
+    const struct gb_node *leader = scene->leader->node;
+    for (unsigned i = 0; i < 3000; i++) {
+        scene->world->links[scene->other->id - 1][scene->leader->id - 1].delay_ms += 30;
+        write_keys(scene, 1, 1);
+        assert_in_range(leader->journal.last - scene->other->node->journal.last, 0, 10);
+    }
+    assert_true(gb_consensus_match(leader, scene->other->id) + 2000 < leader->commit);
+}
+
 /* A follower serves a read only after the leader has told it the commit index (the read index). A
  * new leader whose disk fails sends none, so its followers cannot serve. */
 static void leader__hands_over_to_a_follower_that_it_has_kept_from_reading(void **state)
@@ -244,6 +258,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(lagging_member__is_not_ready_until_it_serves_reads, with_archives),
         TEST(distant_member__stays_ready, of_three),
+        TEST(distant_member__keeps_up_with_thousands_of_commits_in_a_round_trip,
+             of_three_with_long_journals),
         TEST(leader__hands_over_to_a_follower_that_it_has_kept_from_reading, of_three),
         TEST(copy__to_a_distant_member_ends_while_writes_continue, with_archives),
         TEST(copy__to_a_voter_interrupts_that_to_a_standby, with_archives),
