@@ -10,6 +10,11 @@
  * either fails, the block is written to its original place again. If that fails too, the block
  * stays on the list for the next attempt, so a temporary error loses nothing.
  *
+ * The two ways are tried in the opposite order if a batch has deleted the key of one of the block's
+ * records, and a crash could still undo that batch. The record is then needed only if the batch is
+ * undone, which nothing at the end of the log can express: recovery would apply a copy after the
+ * delete, and a tombstone even without the batch. In its original place it is right in both cases.
+ *
  * Invariants: The list is sorted by serial. Reads are served from a failed block until it is
  * rescued, and afterwards for as long as earlier requests may still use its old place. No caller is
  * told that a block is durable while that block or an earlier one awaits rescue.
@@ -156,6 +161,21 @@ static bool is_deleted_by_batch(struct gb_lane *lane, const struct gb_record *re
            (tombstone == GB_TOMBSTONE_AFTER_SYNC && !atomic_load(&lane->store->log_has_unindexed));
 }
 
+/* Returns whether the record's key is absent, and may be so only because of a batch that a crash
+ * could undo. */
+static bool may_need_original_place(struct gb_lane *lane, const struct gb_record *record,
+                                    const unsigned char *key)
+{
+    if (record->key_len == 0) {
+        return false;
+    }
+    struct gb_lookup lookup;
+    const bool is_absent = gb_catalog_lock(lane->store, key, record->key_len, &lookup) == NULL;
+    gb_catalog_unlock(&lookup);
+    return is_absent && gb_batch_deletes_check(lane, (struct goblin_slice){key, record->key_len},
+                                               record->sequence) != GB_TOMBSTONE_SAFE;
+}
+
 /* The result of appending a record again. */
 enum rescue_outcome {
     APPENDED,
@@ -163,8 +183,12 @@ enum rescue_outcome {
     NOT_INDEXED, /* not appended: its key is not in the index, or its value is in RAM only */
 };
 
+/* Ends the copying of a block's records, because the block should go to its original place. */
+#define PREFERS_ORIGINAL_PLACE 1
+
 /* Buffers for the record that is being appended again. */
 struct salvage {
+    bool may_stay;   /* the block may still be written to its original place instead */
     int64_t records; /* records of the block processed so far */
     /* The payload's marked units, which stay marked in the copy. */
     struct gb_damaged_units damaged;
@@ -339,8 +363,8 @@ static int classify_read_error(const struct gb_lane *lane, const struct gb_segme
 }
 
 /* Reads the record at `offset` and appends it again if it is needed. Sets *end to the record's end,
- * or to 0 if no header could be decoded. Returns 0, GOBLIN_ECORRUPT if the record is unrecoverable,
- * or another error. */
+ * or to 0 if no header could be decoded. Returns 0, PREFERS_ORIGINAL_PLACE, GOBLIN_ECORRUPT if the
+ * record is unrecoverable, or another error. */
 static int salvage_record(struct gb_lane *lane, struct gb_segment_reader *reader,
                           struct salvage *salvage, uint64_t offset, uint64_t *end)
 {
@@ -367,6 +391,9 @@ static int salvage_record(struct gb_lane *lane, struct gb_segment_reader *reader
     *end = layout.end;
     if (record.type == GB_RECORD_SUMMARY || record.type == GB_RECORD_EXTENT) {
         return 0; /* the summary is abandoned with its segment; extents count only through a PUT */
+    }
+    if (salvage->may_stay && may_need_original_place(lane, &record, key)) {
+        return PREFERS_ORIGINAL_PLACE;
     }
     salvage->records++;
     rc = fetch_payload(lane, reader, &layout, salvage);
@@ -407,14 +434,16 @@ static int skip_if_corrupt(struct gb_rescue *rescue, int rc)
     return rc == GOBLIN_ECORRUPT ? 0 : rc;
 }
 
-/* Appends again all needed records that have bytes in the failed block. Returns 0 or an error. */
-static int salvage_block(struct gb_lane *lane, struct gb_rescue *rescue)
+/* Appends again all needed records that have bytes in the failed block. Returns 0, an error,
+ * or with `may_stay` also PREFERS_ORIGINAL_PLACE. */
+static int salvage_block(struct gb_lane *lane, struct gb_rescue *rescue, bool may_stay)
 {
     GB_DEV_ASSERT(lane->rescuing && !rescue->done);
     struct salvage *salvage = malloc(sizeof(*salvage) + gb_lane_inline_max(lane->store));
     if (salvage == NULL) {
         return -ENOMEM;
     }
+    salvage->may_stay = may_stay;
     salvage->records = 0;
     salvage->damaged = (struct gb_damaged_units){.bits = NULL};
     struct gb_segment_reader reader;
@@ -526,7 +555,14 @@ int gb_lane_rescue(struct gb_lane *lane)
             continue;
         }
         if (attempts > 0) {
-            rc = salvage_block(lane, rescue);
+            rc = salvage_block(lane, rescue, true);
+            if (rc == PREFERS_ORIGINAL_PLACE) {
+                rc = write_in_place(lane, rescue);
+                if (rc < 0) {
+                    /* Waiting for a place that may never work again would stop the lane. */
+                    rc = salvage_block(lane, rescue, false);
+                }
+            }
             attempts--;
         } else {
             rc = gb_lane_rescue_error(lane);
