@@ -96,7 +96,10 @@ static int rewrite_header(struct goblin *store, struct gb_segment *segment)
     }
     alignas(GB_BLOCK) unsigned char block[GB_BLOCK];
     const uint64_t offset = gb_segment_header_at(store->segments.segment_bytes, 1);
-    (void)ops->file_advise_away(segment->file);
+    /* The page cache may hold the only copy of an unsafe segment's records (rewrite.h). */
+    if (!atomic_load(&segment->health.unsafe)) {
+        (void)ops->file_advise_away(segment->file);
+    }
     const int64_t n = ops->file_read(segment->file, block, sizeof(block), offset);
     if (n < 0) {
         return gb_error_of_read(n);

@@ -284,6 +284,27 @@ static void write_outage__ends_despite_a_bad_block_that_the_probe_does_not_write
     expect_all(&scene);
 }
 
+/* After the failed sync, only the page cache has the values. The rewrite needs them there. */
+static void write_probe__keeps_the_cached_pages_of_a_segment_whose_sync_failed(void **state)
+{
+    struct scene scene = {.sim = *state};
+    struct gb_simstore *sim = scene.sim;
+    sim->options.lanes = 1;
+    begin(&scene, 4);
+    simdisk_outage(sim->disk, NAMES, -EIO);
+    for (unsigned i = 0; put(&scene, i % 4, GOBLIN_DURABILITY_WRITTEN) == GOBLIN_OK; i++) {
+        assert_true(i < 1000);
+    }
+    simdisk_outage(sim->disk, NAMES | SYNCS, -EIO);
+    assert_int_equal(goblin_sync(sim->store), -EIO);
+    simdisk_outage(sim->disk, NAMES, -EIO);
+    pass_half_a_minute(sim);
+    simdisk_outage(sim->disk, 0, 0);
+    recover(sim);
+    cut_power(sim);
+    expect_all(&scene);
+}
+
 static void failed_delete__still_hides_the_value_in_a_cache(void **state)
 {
     struct gb_simstore *sim = *state;
@@ -415,6 +436,7 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(write_outage__ends_only_once_the_drive_can_be_read_too),
         GB_ON_A_SIMULATED_DISK(
             write_outage__ends_despite_a_bad_block_that_the_probe_does_not_write),
+        GB_ON_A_SIMULATED_DISK(write_probe__keeps_the_cached_pages_of_a_segment_whose_sync_failed),
         GB_ON_A_SIMULATED_DISK(failed_delete__still_hides_the_value_in_a_cache),
         GB_ON_A_SIMULATED_DISK(bad_block_after_a_crash__is_given_up_only_on_request),
         GB_ON_A_SIMULATED_DISK(bad_block_after_a_crash__brings_no_older_value_into_a_cache),
