@@ -3,6 +3,15 @@
 
 #include <stdlib.h>
 
+/* Keeps a sync that the machine has begun from ending in the next step. */
+static void delay_sync(struct machine *machine, unsigned store)
+{
+    if (machine != NULL && machine->syncs[store].sync_at_ms != 0) {
+        machine->syncs[store].sync_at_ms = machine->world->now_ms + 2;
+        machine->syncs[store].tell_at_ms = machine->world->now_ms + 2;
+    }
+}
+
 void step(struct scene *scene)
 {
     struct world *world = scene->world;
@@ -18,10 +27,8 @@ void step(struct scene *scene)
             link = &packet->next;
         }
     }
-    if (scene->stalled != NULL && scene->stalled->syncs[GB_NODE_JOURNAL].sync_at_ms != 0) {
-        scene->stalled->syncs[GB_NODE_JOURNAL].sync_at_ms = world->now_ms + 2;
-        scene->stalled->syncs[GB_NODE_JOURNAL].tell_at_ms = world->now_ms + 2;
-    }
+    delay_sync(scene->stalled, GB_NODE_JOURNAL);
+    delay_sync(scene->data_stalled, GB_NODE_DATA);
     world_step(world);
 }
 
@@ -158,6 +165,7 @@ static int create(void **state, unsigned voters, enum variant variant)
     scene->world->cold = variant == COLD;
     if (variant == LONG_JOURNALS) {
         scene->world->node.journal_entries = 16384;
+        scene->world->node.retained_bytes = 2 * scene->world->node.journal_bytes;
     }
     struct machine *machines = scene->world->machines;
     for (unsigned i = 0; i < voters; i++) {

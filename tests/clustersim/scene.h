@@ -29,6 +29,7 @@ struct scene {
     uint32_t lost[WORLD_MACHINES + 1][WORLD_MACHINES + 1]; /* types of messages, by ids */
     unsigned sent[WORLD_MACHINES + 1][32];                 /* by id and type */
     struct machine *stalled;                               /* its journal's sync does not end */
+    struct machine *data_stalled;                          /* the same for its data store */
     unsigned calls;
 };
 
@@ -58,7 +59,7 @@ int of_three(void **state);
 /* No value stays in RAM. */
 int of_three_cold(void **state);
 int of_three_in_format_1(void **state);
-/* The journals take as many entries as those of the smallest real node. */
+/* The journals take as many entries as those of the smallest real node, and keep archives. */
 int of_three_with_long_journals(void **state);
 int of_four(void **state);
 int of_five(void **state);

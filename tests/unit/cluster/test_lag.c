@@ -110,12 +110,34 @@ static void distant_member__keeps_up_with_thousands_of_commits_in_a_round_trip(v
 {
     struct scene *scene = *state;
     const struct gb_node *leader = scene->leader->node;
+    write_keys(scene, 2500, 1); /* the window grows with each acknowledged entry */
     for (unsigned i = 0; i < 3000; i++) {
         scene->world->links[scene->other->id - 1][scene->leader->id - 1].delay_ms += 30;
         write_keys(scene, 1, 1);
         assert_in_range(leader->journal.last - scene->other->node->journal.last, 0, 10);
     }
     assert_true(gb_consensus_match(leader, scene->other->id) + 2000 < leader->commit);
+}
+
+/* A member that cannot sync its data cannot trim its journal. Once that is full, it drops the
+ * entries that it gets. The test watches 50 round trips. */
+static void full_member__is_not_sent_its_whole_backlog_in_each_round_trip(void **state)
+{
+    struct scene *scene = *state;
+    const struct gb_node *leader = scene->leader->node;
+    struct link *link = link_to(scene, scene->other);
+    link->delay_ms = 20;
+    scene->data_stalled = scene->other;
+    write_keys(scene, 3000, 1);
+    const uint64_t bytes_per_entry = link_to(scene, scene->follower)->entry_bytes / 3000;
+    link->entry_bytes = 0;
+    pass_time(scene, 50 * 20);
+    assert_true(scene->other->node->journal.last + 2000 < leader->journal.last);
+    assert_in_range(link->entry_bytes / bytes_per_entry, 1, 50 * 512);
+    scene->data_stalled = NULL;
+    pass_time(scene, 5 * WORLD_ELECTION_MS);
+    assert_int_equal(scene->other->node->applied.index, leader->commit);
+    assert_int_equal(scene->result.copies, 0);
 }
 
 /* A follower serves a read only after the leader has told it the commit index (the read index). A
@@ -259,6 +281,8 @@ int main(void)
         TEST(lagging_member__is_not_ready_until_it_serves_reads, with_archives),
         TEST(distant_member__stays_ready, of_three),
         TEST(distant_member__keeps_up_with_thousands_of_commits_in_a_round_trip,
+             of_three_with_long_journals),
+        TEST(full_member__is_not_sent_its_whole_backlog_in_each_round_trip,
              of_three_with_long_journals),
         TEST(leader__hands_over_to_a_follower_that_it_has_kept_from_reading, of_three),
         TEST(copy__to_a_distant_member_ends_while_writes_continue, with_archives),
