@@ -16,6 +16,7 @@
 
 #include <goblin/peek.h>
 
+#include "base/assert.h"
 #include "engine/disk/segment_hold.h"
 #include "engine/read/pin.h"
 #include "lib/pattern.h"
@@ -120,6 +121,24 @@ static int await_result(struct reading *reading, int submitted)
 
 /* ---- pins ---------------------------------------------------------------------------------- */
 
+/* Returns whether a part of the pinned value is in a segment in which a write has failed. No pin
+ * keeps such a segment, however long ago the error was. */
+static bool is_in_failing_segment(struct goblin *store, const struct goblin_pin *pin)
+{
+    for (uint32_t i = 0; i < pin->extent_count; i++) {
+        struct gb_extent extent = {.place = pin->place};
+        if (gb_item_form(pin->item) == GB_FORM_EXTENTS) {
+            const unsigned char *list = gb_item_side(pin->item) + GB_EXTENTS_HEADER;
+            const int rc = gb_extent_decode(&extent, list + (size_t)i * GB_EXTENT_SIZE);
+            GB_ASSERT(rc == 0);
+        }
+        if (atomic_load(&gb_segment_at(&store->segments, extent.place)->health.failing)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static bool take_pin(struct simrun *run, struct simpin *pin, unsigned key)
 {
     struct reading reading;
@@ -128,8 +147,12 @@ static bool take_pin(struct simrun *run, struct simpin *pin, unsigned key)
     reading.request.flags = GOBLIN_GET_PIN;
     int rc = await_result(&reading, submit(&reading, NULL));
     simrun_trace(run, "pin key %u: %d, %s", key, rc, pin->pin != NULL ? "taken" : "not taken");
-    /* The copies of values that are in RAM only have a limit of their own. */
-    pin->may_be_lost = pin->pin != NULL && !pin->pin->on_disk && pin->pin->copied_bytes == 0;
+    if (pin->pin != NULL && pin->pin->on_disk) {
+        pin->may_be_lost = is_in_failing_segment(run->store, pin->pin);
+    } else if (pin->pin != NULL) {
+        /* The copies of values that are in RAM only have a limit of their own. */
+        pin->may_be_lost = pin->pin->copied_bytes == 0;
+    }
     return !reading.is_wrong || simrun_fail(run, "key %u has wrong bytes for a pin", key);
 }
 
