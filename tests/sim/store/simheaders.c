@@ -111,8 +111,9 @@ void simheaders_draw(struct simrun *run)
     } else {
         unsigned count = (unsigned)gb_min(whole->count, 1 + simrun_below(run, 4));
         for (unsigned i = 0; i < count; i++) {
-            wound(run, whole->paths[(first + i) % whole->count], (unsigned)simrun_below(run, 2),
-                  simrun_chance(run, 50));
+            const bool flip = simrun_chance(run, 50);
+            const unsigned copy = (unsigned)simrun_below(run, 2);
+            wound(run, whole->paths[(first + i) % whole->count], copy, flip);
         }
     }
     free(whole);

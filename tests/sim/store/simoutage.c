@@ -304,6 +304,7 @@ bool simoutage_step(struct simrun *run)
     }
     bool good = !chance(run, 30) || simwork_churn(run, 60);
     unsigned error = chance(run, 30) ? 0 : (unsigned)below(run, ERROR_COUNT);
-    begin(run, choices[below(run, sizeof(choices) / sizeof(choices[0]))], error, chance(run, 35));
+    const bool limited = chance(run, 35);
+    begin(run, choices[below(run, sizeof(choices) / sizeof(choices[0]))], error, limited);
     return good;
 }

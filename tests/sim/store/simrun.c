@@ -502,7 +502,8 @@ static bool work(struct simrun *run, uint64_t steps_max)
         static const enum simdisk_kind kinds[] = {SIMDISK_WRITE, SIMDISK_SYNC, SIMDISK_NAME,
                                                   SIMDISK_ANY};
         uint64_t calls = run->full.kind != SIMFULL_NOT && simrun_chance(run, 50) ? 600 : 100;
-        simdisk_cut_at_nth(run->disk, kinds[simrun_below(run, 4)], 1 + simrun_below(run, calls));
+        const uint64_t nth = 1 + simrun_below(run, calls);
+        simdisk_cut_at_nth(run->disk, kinds[simrun_below(run, 4)], nth);
     }
     if (run->fails && simrun_chance(run, 60)) {
         static const enum simdisk_kind kinds[] = {SIMDISK_WRITE, SIMDISK_SYNC, SIMDISK_NAME};

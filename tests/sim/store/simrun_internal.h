@@ -132,6 +132,8 @@ struct simrun {
     struct goblin_buffer meta;
 };
 
+/* Never draw in two arguments of one call. GCC and Clang evaluate arguments in different orders, so
+ * a seed would give another run under the sanitizers. */
 static inline uint64_t simrun_below(struct simrun *run, uint64_t bound)
 {
     return gb_rng_below(&run->rng, bound);
