@@ -39,10 +39,22 @@ def connect(node):
     return Client(node.ports['redis'])
 
 
+def commits_so_far(leader):
+    """A node publishes its metrics a moment after it replies. So this waits for newer ones, which a
+    read makes visible by the count of its confirmations."""
+    seen = metric(leader, 'goblin_cluster_read_rounds_total')
+
+    def has_published():
+        leader.request('GET', '/absent')
+        return metric(leader, 'goblin_cluster_read_rounds_total') > seen
+    until('current metrics', has_published)
+    return metric(leader, 'goblin_cluster_proposed_requests_total')
+
+
 def commits_of(leader, work):
-    before = metric(leader, 'goblin_cluster_proposed_requests_total')
+    before = commits_so_far(leader)
     work()
-    return metric(leader, 'goblin_cluster_proposed_requests_total') - before
+    return commits_so_far(leader) - before
 
 
 def hidden_keys(leader):
