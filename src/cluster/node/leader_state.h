@@ -11,8 +11,8 @@ struct gb_follower_state {
     uint64_t id;
 
     /* replicate.c: libraft has scheduled the entries after `previous`, up to `send_to`. They are
-     * read when the peer's connection and window can take them. `has_append` says that a message
-     * is due, which is a heartbeat if no entry can be sent. */
+     * read when the peer's connection and the limit on entries in flight allow it. `has_append`
+     * says that a message is due, which is a heartbeat if no entry can be sent. */
     bool has_append;
     uint64_t previous;
     uint64_t previous_term;

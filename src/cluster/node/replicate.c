@@ -12,8 +12,8 @@
  * were lost.
  *
  * A distant follower needs many entries in flight, but one with a full journal drops them all. So
- * the limit on entries in flight, the *window*, starts small after each rejection, and grows by one
- * for each acknowledged entry, as in TCP's slow start. libraft applies the upper limit.
+ * the limit on entries in flight starts small after each rejection, and grows by one for each
+ * acknowledged entry, as in TCP's slow start. libraft applies the upper limit.
  *
  * Invariants: For each peer, previous <= send_to <= the journal's last index. A membership change
  * is sent only after the leader has synced it, and to a standby only after it is committed.
@@ -26,8 +26,8 @@
 #include "cluster/node/slice.h"
 
 #define MESSAGE_BATCHES 4u /* a message ends when it reaches this many times batch_bytes */
-/* The window starts at 1/WINDOW_SHARE of the journal's limit of entries. */
-#define WINDOW_SHARE    32u
+/* At first, 1/IN_FLIGHT_SHARE of the journal's limit of entries may be in flight. */
+#define IN_FLIGHT_SHARE 32u
 
 void gb_replicate_schedule(struct gb_node *node, uint64_t to, const struct gb_message *append,
                            uint64_t count)
@@ -68,17 +68,17 @@ void gb_replicate_rejected(struct gb_node *node, uint64_t from)
     }
 }
 
-/* Returns the last scheduled entry that fits into the peer's window. */
-static uint64_t last_in_window(const struct gb_node *node, const struct gb_follower_state *peer)
+/* Returns the last scheduled entry that the limit on entries in flight allows. */
+static uint64_t last_sendable(const struct gb_node *node, const struct gb_follower_state *peer)
 {
-    uint64_t window = gb_max(node->options.journal_entries / WINDOW_SHARE, 1);
+    uint64_t limit = gb_max(node->options.journal_entries / IN_FLIGHT_SHARE, 1);
     uint64_t acknowledged = peer->previous;
-    /* The window grows only while the entries continue the range in flight. */
+    /* The limit grows only while the entries continue the range in flight. */
     if (peer->previous == peer->sent_to) {
         acknowledged = gb_max(gb_consensus_match(node, peer->id), peer->sent_from);
-        window += acknowledged - peer->sent_from;
+        limit += acknowledged - peer->sent_from;
     }
-    return gb_min(peer->send_to, acknowledged + window);
+    return gb_min(peer->send_to, acknowledged + limit);
 }
 
 /*
@@ -135,7 +135,7 @@ static bool collect_entries(struct gb_node *node, struct gb_follower_state *peer
                             struct gb_message_entry *entry)
 {
     const uint64_t max_bytes = MESSAGE_BATCHES * node->options.batch_bytes;
-    const uint64_t last = last_in_window(node, peer);
+    const uint64_t last = last_sendable(node, peer);
     gb_codec_reset(&node->body);
     gb_slice_begin(node, GB_SLICE_US);
     while (peer->previous < last && !must_hold_back(node, peer) && node->body.len < max_bytes) {
@@ -191,7 +191,7 @@ static void send_append(struct gb_node *node, struct gb_follower_state *peer)
         peer->sent_read_id = gb_read_request_id(node);
     }
     peer->sent_to = has_entries ? peer->previous : peer->sent_to;
-    peer->has_append = peer->previous < last_in_window(node, peer);
+    peer->has_append = peer->previous < last_sendable(node, peer);
     GB_DEV_ASSERT(peer->previous <= peer->send_to && peer->sent_from <= peer->sent_to);
     peer->commit_sent = gb_min(node->commit, peer->previous);
     message.body = gb_codec_slice(&node->body);
@@ -222,7 +222,7 @@ bool gb_replicate_tick(struct gb_node *node)
     bool more = false;
     for (unsigned i = 0; i < node->leading.peer_count && !node->failed; i++) {
         struct gb_follower_state *peer = &node->leading.peers[i];
-        if (peer->previous < last_in_window(node, peer)) {
+        if (peer->previous < last_sendable(node, peer)) {
             peer->has_append = true;
         }
         announce_commit(node, peer);

@@ -110,7 +110,7 @@ static void distant_member__keeps_up_with_thousands_of_commits_in_a_round_trip(v
 {
     struct scene *scene = *state;
     const struct gb_node *leader = scene->leader->node;
-    write_keys(scene, 2500, 1); /* the window grows with each acknowledged entry */
+    write_keys(scene, 2500, 1); /* each acknowledged entry lets one more be in flight */
     for (unsigned i = 0; i < 3000; i++) {
         scene->world->links[scene->other->id - 1][scene->leader->id - 1].delay_ms += 30;
         write_keys(scene, 1, 1);
