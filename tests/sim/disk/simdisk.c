@@ -233,14 +233,19 @@ static bool outage_hits(struct sim_outage *outage, enum simdisk_kind kind)
     return true;
 }
 
+void simdisk_drop_pages_locked(struct simdisk *disk, struct sim_inode *inode)
+{
+    simdisk_discharge_locked(disk, inode);
+    sim_inode_drop_doomed(inode, &disk->rng, &disk->counts);
+    simdisk_charge_locked(disk, inode);
+}
+
 void simdisk_drop_caches(struct gb_io *io)
 {
     struct simdisk *disk = simdisk_of(io);
     pthread_mutex_lock(&disk->mutex);
     for (struct sim_inode *inode = disk->inodes; inode != NULL; inode = inode->next) {
-        simdisk_discharge_locked(disk, inode);
-        sim_inode_drop_doomed(inode, &disk->rng, &disk->counts);
-        simdisk_charge_locked(disk, inode);
+        simdisk_drop_pages_locked(disk, inode);
     }
     pthread_mutex_unlock(&disk->mutex);
 }

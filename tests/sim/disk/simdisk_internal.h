@@ -90,6 +90,9 @@ int simdisk_pass_locked(struct simdisk *disk, enum simdisk_kind kind);
 void simdisk_charge_locked(struct simdisk *disk, const struct sim_inode *inode);
 void simdisk_discharge_locked(struct simdisk *disk, const struct sim_inode *inode);
 
+/* Drops the pages of one file from the page cache; simdisk_drop_caches does it for all files. */
+void simdisk_drop_pages_locked(struct simdisk *disk, struct sim_inode *inode);
+
 /* Reads, writes and syncs of a file as its program does them, faults included. A sync covers
  * changes up to `sequence`. */
 int64_t simdisk_read_locked(struct simdisk *disk, struct sim_file *file, void *to, size_t len,

@@ -267,10 +267,7 @@ int sim_file_advise_away(struct gb_file *file)
     struct simdisk *disk = lock_of(file);
     int rc = sim_file_lives(disk, sim_file_of(file)) ? 0 : -EIO;
     if (rc == 0) {
-        struct sim_inode *inode = sim_file_of(file)->inode;
-        simdisk_discharge_locked(disk, inode);
-        sim_inode_drop_doomed(inode, &disk->rng, &disk->counts);
-        simdisk_charge_locked(disk, inode);
+        simdisk_drop_pages_locked(disk, sim_file_of(file)->inode);
     }
     unlock(disk);
     return rc;
