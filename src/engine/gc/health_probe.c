@@ -108,6 +108,22 @@ static int rewrite_header(struct goblin *store, struct gb_segment *segment)
     return 0;
 }
 
+/* Probes writes on up to PROBE_SEGMENTS segments in use, from `first` on. Returns 0 as soon as one
+ * works, or else the last error. */
+static int probe_segments_in_use(struct goblin *store, struct gb_segment *first)
+{
+    int rc = 0;
+    struct gb_segment *segment = first;
+    for (unsigned tried = 0; segment != NULL && tried < PROBE_SEGMENTS; tried++) {
+        rc = rewrite_header(store, segment);
+        if (rc == 0) {
+            break;
+        }
+        segment = find_in_use(store, first->drive, segment->slot + 1);
+    }
+    return rc;
+}
+
 /* ---- empty segments ------------------------------------------------------------------------ */
 
 /* Writes a pattern of `len` bytes to an empty segment, syncs it and reads it back from the device.
@@ -157,7 +173,7 @@ static int probe_empty_segment(struct goblin *store, const struct gb_segment *se
 }
 
 /* Probes writes to the drive on up to PROBE_SEGMENTS empty segments, and returns 0 as soon as one
- * works. If none could be opened, it probes a segment in use: a failure to create a file proves
+ * works. If none could be opened, it probes segments in use: a failure to create a file proves
  * nothing about writes to existing files. */
 static int probe_writes(struct goblin *store, unsigned drive)
 {
@@ -180,7 +196,7 @@ static int probe_writes(struct goblin *store, unsigned drive)
     }
     struct gb_segment *in_use = write_error == 0 ? find_in_use(store, drive, 0) : NULL;
     if (in_use != NULL) {
-        return rewrite_header(store, in_use);
+        return probe_segments_in_use(store, in_use);
     }
     return write_error < 0 ? write_error : open_error;
 }

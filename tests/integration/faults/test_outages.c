@@ -241,11 +241,11 @@ static void failed_sync__is_repaired_in_place_under_an_idle_stream(void **state)
 
 /* Begins an outage of writes in which no file can be created. So the write probe has no empty
  * segment, and uses one with records. */
-static void fail_writes_without_an_empty_segment(struct scene *scene)
+static void fail_writes_without_an_empty_segment(struct scene *scene, unsigned keys)
 {
     struct gb_simstore *sim = scene->sim;
     sim->options.lanes = 1;
-    begin(scene, 4);
+    begin(scene, keys);
     simdisk_outage(sim->disk, NAMES, -EIO);
     for (unsigned i = 0; put(scene, 0, GOBLIN_DURABILITY_WRITTEN) == GOBLIN_OK; i++) {
         assert_true(i < 1000); /* uses up the files that exist */
@@ -260,7 +260,7 @@ static void write_outage__ends_only_once_the_drive_can_be_read_too(void **state)
 {
     struct scene scene = {.sim = *state};
     struct gb_simstore *sim = scene.sim;
-    fail_writes_without_an_empty_segment(&scene);
+    fail_writes_without_an_empty_segment(&scene, 4);
     simdisk_outage(sim->disk, NAMES | READS, -EIO);
     pass_half_a_minute(sim);
     assert_int_equal(gb_outage_error(&sim->store->drives[0].write_outage), -EIO);
@@ -273,12 +273,43 @@ static void write_outage__ends_despite_a_bad_block_that_the_probe_does_not_write
 {
     struct scene scene = {.sim = *state};
     struct gb_simstore *sim = scene.sim;
-    fail_writes_without_an_empty_segment(&scene);
+    fail_writes_without_an_empty_segment(&scene, 4);
     char superblock[256];
     (void)snprintf(superblock, sizeof(superblock), "%s/GOBLIN", sim->dirs[0]);
     assert_int_equal(simdisk_unreadable(sim->disk, superblock, 0, GB_BLOCK), 0);
     simdisk_outage(sim->disk, NAMES, -EIO);
     pass_half_a_minute(sim);
+    assert_int_equal(gb_outage_error(&sim->store->drives[0].write_outage), 0);
+    simdisk_outage(sim->disk, 0, 0);
+    expect_all(&scene);
+}
+
+static const struct gb_io_ops *disk_ops;
+static const struct gb_file *unwritable_file;
+
+static int64_t write_other_files(struct gb_file *file, const void *buffer, size_t len,
+                                 uint64_t offset)
+{
+    if (file == unwritable_file) {
+        return -EIO;
+    }
+    return disk_ops->file_write(file, buffer, len, offset);
+}
+
+static void write_outage__ends_although_one_segment_stays_unwritable(void **state)
+{
+    struct scene scene = {.sim = *state};
+    struct gb_simstore *sim = scene.sim;
+    fail_writes_without_an_empty_segment(&scene,
+                                         (unsigned)(2 * GB_MIB / SIZE)); /* several segments */
+    disk_ops = sim->store->io->ops;
+    unwritable_file = gb_segment_at(&sim->store->segments, gb_place(0, 0))->file;
+    struct gb_io_ops ops = *disk_ops;
+    ops.file_write = write_other_files;
+    sim->store->io->ops = &ops;
+    simdisk_outage(sim->disk, NAMES, -EIO);
+    pass_half_a_minute(sim);
+    sim->store->io->ops = disk_ops;
     assert_int_equal(gb_outage_error(&sim->store->drives[0].write_outage), 0);
     simdisk_outage(sim->disk, 0, 0);
     expect_all(&scene);
@@ -437,6 +468,7 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(
             write_outage__ends_despite_a_bad_block_that_the_probe_does_not_write),
         GB_ON_A_SIMULATED_DISK(write_probe__keeps_the_cached_pages_of_a_segment_whose_sync_failed),
+        GB_ON_A_SIMULATED_DISK(write_outage__ends_although_one_segment_stays_unwritable),
         GB_ON_A_SIMULATED_DISK(failed_delete__still_hides_the_value_in_a_cache),
         GB_ON_A_SIMULATED_DISK(bad_block_after_a_crash__is_given_up_only_on_request),
         GB_ON_A_SIMULATED_DISK(bad_block_after_a_crash__brings_no_older_value_into_a_cache),
