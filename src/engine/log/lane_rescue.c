@@ -10,10 +10,11 @@
  * either fails, the block is written to its original place again. If that fails too, the block
  * stays on the list for the next attempt, so a temporary error loses nothing.
  *
- * The two ways are tried in the opposite order if a batch has deleted the key of one of the block's
- * records, and a crash could still undo that batch. The record is then needed only if the batch is
- * undone, which nothing at the end of the log can express: recovery would apply a copy after the
- * delete, and a tombstone even without the batch. In its original place it is right in both cases.
+ * A record may be obsolete only because of a batch that a crash could still undo. It is then needed
+ * only if the batch is undone, which nothing at the end of the log can express: recovery would
+ * apply a copy after the batch's delete, and a tombstone even without the batch. In its original
+ * place it is right in both cases. So the block is written there again for such a record, and the
+ * other records are still appended again, because that place has just failed.
  *
  * Invariants: The list is sorted by serial. Reads are served from a failed block until it is
  * rescued, and afterwards for as long as earlier requests may still use its old place. No caller is
@@ -161,8 +162,7 @@ static bool is_deleted_by_batch(struct gb_lane *lane, const struct gb_record *re
            (tombstone == GB_TOMBSTONE_AFTER_SYNC && !atomic_load(&lane->store->log_has_unindexed));
 }
 
-/* Returns whether the record's key is absent, and may be so only because of a batch that a crash
- * could undo. */
+/* Returns whether a batch that a crash could undo may have replaced or deleted the record's key. */
 static bool may_need_original_place(struct gb_lane *lane, const struct gb_record *record,
                                     const unsigned char *key)
 {
@@ -170,10 +170,15 @@ static bool may_need_original_place(struct gb_lane *lane, const struct gb_record
         return false;
     }
     struct gb_lookup lookup;
-    const bool is_absent = gb_catalog_lock(lane->store, key, record->key_len, &lookup) == NULL;
+    const struct gb_item *item = gb_catalog_lock(lane->store, key, record->key_len, &lookup);
+    const bool is_present = item != NULL;
+    const uint64_t current = is_present ? atomic_load(&item->sequence) : 0;
     gb_catalog_unlock(&lookup);
-    return is_absent && gb_batch_deletes_check(lane, (struct goblin_slice){key, record->key_len},
-                                               record->sequence) != GB_TOMBSTONE_SAFE;
+    if (is_present) {
+        return current > record->sequence && gb_batches_may_undo(&lane->store->batches, current);
+    }
+    return gb_batch_deletes_check(lane, (struct goblin_slice){key, record->key_len},
+                                  record->sequence) != GB_TOMBSTONE_SAFE;
 }
 
 /* The result of appending a record again. */
@@ -183,13 +188,12 @@ enum rescue_outcome {
     NOT_INDEXED, /* not appended: its key is not in the index, or its value is in RAM only */
 };
 
-/* Ends the copying of a block's records, because the block should go to its original place. */
-#define PREFERS_ORIGINAL_PLACE 1
-
-/* Buffers for the record that is being appended again. */
+/* The progress of a block's rescue, and buffers for the record that is being appended again. */
 struct salvage {
-    bool may_stay;   /* the block may still be written to its original place instead */
-    int64_t records; /* records of the block processed so far */
+    struct gb_rescue *rescue;
+    bool tried_in_place; /* the block's write was repeated at its original place */
+    bool is_in_place;    /* and that succeeded */
+    int64_t records;     /* records of the block processed so far */
     /* The payload's marked units, which stay marked in the copy. */
     struct gb_damaged_units damaged;
     unsigned char head[GB_RECORD_HEADER + GOBLIN_KEY_MAX];
@@ -362,9 +366,52 @@ static int classify_read_error(const struct gb_lane *lane, const struct gb_segme
     return error;
 }
 
+/* Repeats the failed write at its original place. Records that the rescue also appends again do no
+ * harm, because their copies are in a newer segment. */
+static int write_in_place(struct gb_lane *lane, struct gb_rescue *rescue)
+{
+    GB_DEV_ASSERT(!rescue->done);
+    struct goblin *store = lane->store;
+    struct gb_segment *segment = rescue->segment;
+    if (gb_segments_is_retired(&store->segments, segment->drive)) {
+        return -EIO;
+    }
+    uint32_t len = (uint32_t)gb_align_up(rescue->fill, GB_BLOCK);
+    memset(rescue->data + rescue->fill, 0, len - rescue->fill);
+    gb_lane_stall_begin(lane);
+    bool headless = segment->writing.failed_headers == GB_FAILED_BOTH_HEADERS;
+    int64_t n = headless ? gb_headers_write(store, segment, 0) : 0;
+    if (n >= 0 && len > 0) {
+        n = store->io->ops->file_write(segment->file, rescue->data, len, rescue->offset);
+        gb_store_count_write(store, len, n);
+    }
+    gb_lane_stall_end(lane);
+    if (n < 0) {
+        gb_outage_suspect(&store->drives[segment->drive].write_outage, (int)n);
+        return (int)n;
+    }
+    segment->writing.block_written = true;
+    if (headless) {
+        segment->writing.failed_headers = GB_FAILED_SECOND_HEADER;
+    }
+    rescue->lost = false;
+    gb_lane_mark_dirty(lane, segment);
+    return 0;
+}
+
+/* Returns whether the block is at its original place. The first call tries to write it there. */
+static bool ensure_in_place(struct gb_lane *lane, struct salvage *salvage)
+{
+    if (!salvage->tried_in_place) {
+        salvage->tried_in_place = true;
+        salvage->is_in_place = write_in_place(lane, salvage->rescue) == 0;
+    }
+    return salvage->is_in_place;
+}
+
 /* Reads the record at `offset` and appends it again if it is needed. Sets *end to the record's end,
- * or to 0 if no header could be decoded. Returns 0, PREFERS_ORIGINAL_PLACE, GOBLIN_ECORRUPT if the
- * record is unrecoverable, or another error. */
+ * or to 0 if no header could be decoded. Returns 0, GOBLIN_ECORRUPT if the record is
+ * unrecoverable, or another error. */
 static int salvage_record(struct gb_lane *lane, struct gb_segment_reader *reader,
                           struct salvage *salvage, uint64_t offset, uint64_t *end)
 {
@@ -392,8 +439,11 @@ static int salvage_record(struct gb_lane *lane, struct gb_segment_reader *reader
     if (record.type == GB_RECORD_SUMMARY || record.type == GB_RECORD_EXTENT) {
         return 0; /* the summary is abandoned with its segment; extents count only through a PUT */
     }
-    if (salvage->may_stay && may_need_original_place(lane, &record, key)) {
-        return PREFERS_ORIGINAL_PLACE;
+    if (may_need_original_place(lane, &record, key)) {
+        /* If the place fails again, go on without it: waiting for it could stop the lane. */
+        if (ensure_in_place(lane, salvage)) {
+            return 0;
+        }
     }
     salvage->records++;
     rc = fetch_payload(lane, reader, &layout, salvage);
@@ -434,16 +484,17 @@ static int skip_if_corrupt(struct gb_rescue *rescue, int rc)
     return rc == GOBLIN_ECORRUPT ? 0 : rc;
 }
 
-/* Appends again all needed records that have bytes in the failed block. Returns 0, an error,
- * or with `may_stay` also PREFERS_ORIGINAL_PLACE. */
-static int salvage_block(struct gb_lane *lane, struct gb_rescue *rescue, bool may_stay)
+/* Appends again all needed records that have bytes in the failed block. Returns 0 or an error. */
+static int salvage_block(struct gb_lane *lane, struct gb_rescue *rescue)
 {
     GB_DEV_ASSERT(lane->rescuing && !rescue->done);
     struct salvage *salvage = malloc(sizeof(*salvage) + gb_lane_inline_max(lane->store));
     if (salvage == NULL) {
         return -ENOMEM;
     }
-    salvage->may_stay = may_stay;
+    salvage->rescue = rescue;
+    salvage->tried_in_place = false;
+    salvage->is_in_place = false;
     salvage->records = 0;
     salvage->damaged = (struct gb_damaged_units){.bits = NULL};
     struct gb_segment_reader reader;
@@ -472,39 +523,6 @@ static int salvage_block(struct gb_lane *lane, struct gb_rescue *rescue, bool ma
     gb_damaged_units_fini(&salvage->damaged);
     free(salvage);
     return rc;
-}
-
-/* Repeats the failed write at its original place. Records that an incomplete rescue has already
- * appended again do no harm, because their copies are in a newer segment. */
-static int write_in_place(struct gb_lane *lane, struct gb_rescue *rescue)
-{
-    GB_DEV_ASSERT(!rescue->done);
-    struct goblin *store = lane->store;
-    struct gb_segment *segment = rescue->segment;
-    if (gb_segments_is_retired(&store->segments, segment->drive)) {
-        return -EIO;
-    }
-    uint32_t len = (uint32_t)gb_align_up(rescue->fill, GB_BLOCK);
-    memset(rescue->data + rescue->fill, 0, len - rescue->fill);
-    gb_lane_stall_begin(lane);
-    bool headless = segment->writing.failed_headers == GB_FAILED_BOTH_HEADERS;
-    int64_t n = headless ? gb_headers_write(store, segment, 0) : 0;
-    if (n >= 0 && len > 0) {
-        n = store->io->ops->file_write(segment->file, rescue->data, len, rescue->offset);
-        gb_store_count_write(store, len, n);
-    }
-    gb_lane_stall_end(lane);
-    if (n < 0) {
-        gb_outage_suspect(&store->drives[segment->drive].write_outage, (int)n);
-        return (int)n;
-    }
-    segment->writing.block_written = true;
-    if (headless) {
-        segment->writing.failed_headers = GB_FAILED_SECOND_HEADER;
-    }
-    rescue->lost = false;
-    gb_lane_mark_dirty(lane, segment);
-    return 0;
 }
 
 /* Returns whether the segment's failed blocks must be kept. Requests that looked up a record's
@@ -555,14 +573,7 @@ int gb_lane_rescue(struct gb_lane *lane)
             continue;
         }
         if (attempts > 0) {
-            rc = salvage_block(lane, rescue, true);
-            if (rc == PREFERS_ORIGINAL_PLACE) {
-                rc = write_in_place(lane, rescue);
-                if (rc < 0) {
-                    /* Waiting for a place that may never work again would stop the lane. */
-                    rc = salvage_block(lane, rescue, false);
-                }
-            }
+            rc = salvage_block(lane, rescue);
             attempts--;
         } else {
             rc = gb_lane_rescue_error(lane);

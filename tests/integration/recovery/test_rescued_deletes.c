@@ -1,21 +1,22 @@
 /*
- * Tests that a failed write does not leave half of a batch after a power cut.
+ * Tests that a failed write loses no record that an unfinished batch has made obsolete.
  *
  * When the write of a block of log records fails, a *rescue* saves the records that are still
- * needed (lane_rescue.c). A record looks obsolete if a later batch has deleted its key. But a crash
- * can undo that batch, and the record is then needed after all.
+ * needed (lane_rescue.c). A record looks obsolete if a later batch has deleted or replaced its
+ * key. But a crash can undo that batch, and the record is then needed after all.
  *
- * The store has two *lanes*, which are separate streams of the log. Each test ends with a batch
- * that deletes a key in the first lane and stores one in the second. Only the first lane is synced,
+ * The store has two *lanes*, which are separate streams of the log. Most tests end with a batch
+ * that changes a key in the first lane and stores one in the second. Only the first lane is synced,
  * so the power cut undoes that batch, and must keep everything before it.
  */
 #include <goblin/batch.h>
+#include <stdio.h>
 
 #include "engine/log/lane_internal.h"
 #include "lib/simstore.h"
 
 struct keys {
-    struct goblin_slice deleted;    /* in the first lane */
+    struct goblin_slice changed;    /* in the first lane */
     struct goblin_slice neighbour;  /* in the first lane */
     struct goblin_slice other_lane; /* in the second lane */
 };
@@ -44,7 +45,7 @@ static struct keys open_store(struct gb_simstore *sim)
         goblin_put(sim->store, next_key(sim, 0, &next), GOBLIN_LITERAL("first"), &synced, NULL),
         GOBLIN_OK);
     struct keys keys;
-    keys.deleted = next_key(sim, 0, &next);
+    keys.changed = next_key(sim, 0, &next);
     keys.neighbour = next_key(sim, 0, &next);
     keys.other_lane = next_key(sim, 1, &next);
     return keys;
@@ -62,54 +63,135 @@ static void commit_pair(struct gb_simstore *sim, struct goblin_slice key, bool r
                      GOBLIN_OK);
 }
 
-/* Fails the first lane's first unfinished write, syncs only that lane, and cuts the power. */
-static void fail_write_and_cut_power(struct gb_simstore *sim, const struct keys *keys)
+/* Fails the first lane's first unfinished write, and syncs that lane. */
+static void fail_write_and_sync_first_lane(struct gb_simstore *sim)
 {
     struct gb_lane *lane = &sim->store->lanes[0];
     const struct gb_segment *segment = lane->segment;
     simdisk_fail_nth(sim->disk, SIMDISK_WRITE, 1);
     assert_int_equal(gb_lane_synced(lane, gb_lane_serial(lane)), 0);
     assert_true(atomic_load(&segment->health.failing));
+}
+
+static void fail_write_and_cut_power(struct gb_simstore *sim, const struct keys *keys)
+{
+    fail_write_and_sync_first_lane(sim);
     simdisk_power_cut(sim->disk);
     gb_simstore_crash(sim);
     struct goblin_info info;
     assert_int_equal(goblin_stat(sim->store, keys->other_lane, &info), GOBLIN_MISS);
 }
 
-static void batch__stays_whole_if_a_later_delete_of_its_key_is_undone(void **state)
+static void batch__stays_whole_if_a_later_delete_of_its_key_is_undone(struct gb_simstore *sim)
 {
-    struct gb_simstore *sim = *state;
     const struct keys keys = open_store(sim);
-    commit_pair(sim, keys.deleted, false, keys.neighbour);
-    commit_pair(sim, keys.deleted, true, keys.other_lane);
+    commit_pair(sim, keys.changed, false, keys.neighbour);
+    commit_pair(sim, keys.changed, true, keys.other_lane);
     fail_write_and_cut_power(sim, &keys);
     struct goblin_info info;
     assert_int_equal(goblin_stat(sim->store, keys.neighbour, &info), GOBLIN_OK);
-    assert_int_equal(goblin_stat(sim->store, keys.deleted, &info), GOBLIN_OK);
+    assert_int_equal(goblin_stat(sim->store, keys.changed, &info), GOBLIN_OK);
 }
 
 /* A put with durability `synced` waits only for its own lane, so another thread's batch can delete
  * its key during that wait. */
-static void put__survives_if_a_later_delete_of_its_key_is_undone(void **state)
+static void put__survives_if_a_later_delete_of_its_key_is_undone(struct gb_simstore *sim)
 {
-    struct gb_simstore *sim = *state;
     const struct keys keys = open_store(sim);
     const struct goblin_put_options buffered = {.durability = GOBLIN_DURABILITY_NONE};
-    assert_int_equal(goblin_put(sim->store, keys.deleted, GOBLIN_LITERAL("value"), &buffered, NULL),
+    assert_int_equal(goblin_put(sim->store, keys.changed, GOBLIN_LITERAL("value"), &buffered, NULL),
                      GOBLIN_OK);
-    commit_pair(sim, keys.deleted, true, keys.other_lane);
+    commit_pair(sim, keys.changed, true, keys.other_lane);
     fail_write_and_cut_power(sim, &keys);
     struct goblin_info info;
-    assert_int_equal(goblin_stat(sim->store, keys.deleted, &info), GOBLIN_OK);
+    assert_int_equal(goblin_stat(sim->store, keys.changed, &info), GOBLIN_OK);
 }
+
+static void put__survives_if_a_later_put_of_its_key_is_undone(struct gb_simstore *sim)
+{
+    const struct keys keys = open_store(sim);
+    const struct goblin_put_options buffered = {.durability = GOBLIN_DURABILITY_NONE};
+    assert_int_equal(goblin_put(sim->store, keys.changed, GOBLIN_LITERAL("value"), &buffered, NULL),
+                     GOBLIN_OK);
+    commit_pair(sim, keys.changed, false, keys.other_lane);
+    fail_write_and_cut_power(sim, &keys);
+    struct goblin_info info;
+    assert_int_equal(goblin_stat(sim->store, keys.changed, &info), GOBLIN_OK);
+    assert_int_equal(info.size, sizeof("value") - 1);
+}
+
+static void delete__survives_if_a_later_put_of_its_key_is_undone(struct gb_simstore *sim)
+{
+    const struct keys keys = open_store(sim);
+    const struct goblin_put_options synced = {.durability = GOBLIN_DURABILITY_SYNCED};
+    assert_int_equal(goblin_put(sim->store, keys.changed, GOBLIN_LITERAL("old"), &synced, NULL),
+                     GOBLIN_OK);
+    const struct goblin_put_options buffered = {.durability = GOBLIN_DURABILITY_NONE};
+    assert_int_equal(goblin_delete(sim->store, keys.changed, &buffered), GOBLIN_OK);
+    commit_pair(sim, keys.changed, false, keys.other_lane);
+    fail_write_and_cut_power(sim, &keys);
+    assert_int_equal(goblin_stat(sim->store, keys.changed, NULL), GOBLIN_MISS);
+}
+
+/* A batch's delete sends the block to its original place again. That place has just failed, so the
+ * block's other records must not depend on it. */
+static void puts__survive_if_the_original_place_of_their_block_goes_bad(struct gb_simstore *sim)
+{
+    const struct keys keys = open_store(sim);
+    const struct gb_lane *lane = &sim->store->lanes[0];
+    const uint64_t block_offset = lane->position;
+    char path[32];
+    (void)snprintf(path, sizeof(path), "/one/%08u.seg", lane->segment->slot);
+    const struct goblin_put_options buffered = {.durability = GOBLIN_DURABILITY_NONE};
+    assert_int_equal(goblin_put(sim->store, keys.changed, GOBLIN_LITERAL("value"), &buffered, NULL),
+                     GOBLIN_OK);
+    commit_pair(sim, keys.changed, true, keys.other_lane);
+    assert_int_equal(
+        goblin_put(sim->store, keys.neighbour, GOBLIN_LITERAL("value"), &buffered, NULL),
+        GOBLIN_OK);
+    fail_write_and_sync_first_lane(sim);
+    assert_int_equal(simdisk_unreadable(sim->disk, path, block_offset, GB_BLOCK), 0);
+    sim->options.degraded = true;
+    gb_simstore_crash(sim);
+    assert_int_equal(goblin_stat(sim->store, keys.neighbour, NULL), GOBLIN_OK);
+}
+
+struct scenario {
+    void (*run)(struct gb_simstore *sim);
+};
+
+/* A failed write may still store some of its bytes, which can hide a fault. The disk's seed chooses
+ * them, so each scenario runs with several. */
+static void run_on_several_disks(void **state)
+{
+    const struct scenario *scenario = *state;
+    for (uint64_t seed = 1; seed <= 16; seed++) {
+        void *fixture = NULL;
+        assert_int_equal(gb_simstore_setup(&fixture), 0);
+        struct gb_simstore *sim = fixture;
+        sim->disk->ops->destroy(sim->disk);
+        sim->disk = simdisk_create(seed);
+        scenario->run(sim);
+        assert_int_equal(gb_simstore_teardown(&fixture), 0);
+    }
+}
+
+#define SCENARIO(function)                                                                         \
+    {                                                                                              \
+        .name = #function, .test_func = run_on_several_disks, .initial_state = &(struct scenario)  \
+        {                                                                                          \
+            function                                                                               \
+        }                                                                                          \
+    }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(batch__stays_whole_if_a_later_delete_of_its_key_is_undone,
-                                        gb_simstore_setup, gb_simstore_teardown),
-        cmocka_unit_test_setup_teardown(put__survives_if_a_later_delete_of_its_key_is_undone,
-                                        gb_simstore_setup, gb_simstore_teardown),
+        SCENARIO(batch__stays_whole_if_a_later_delete_of_its_key_is_undone),
+        SCENARIO(put__survives_if_a_later_delete_of_its_key_is_undone),
+        SCENARIO(put__survives_if_a_later_put_of_its_key_is_undone),
+        SCENARIO(delete__survives_if_a_later_put_of_its_key_is_undone),
+        SCENARIO(puts__survive_if_the_original_place_of_their_block_goes_bad),
     };
     return gb_fixture_run("rescued_deletes", tests);
 }
