@@ -53,8 +53,9 @@ struct gb_rescue {
     uint64_t serial;
     uint64_t spills_from;
     uint64_t first_record;
-    bool lost; /* some of its records could not be saved */
-    bool done; /* its records were appended elsewhere, or a retry of the write succeeded */
+    bool lost;          /* some of its records could not be saved */
+    bool lacks_headers; /* its segment has written blocks, but no header for recovery to find */
+    bool done;          /* its records were appended elsewhere, or a retry of the write succeeded */
 };
 
 /* A closed segment that needs its footer. All its writes are submitted, but some may be pending. */

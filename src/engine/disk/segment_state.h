@@ -164,7 +164,7 @@ struct gb_segment {
     _Atomic uint64_t batch;      /* the latest batch with a record here; 0: none */
     _Atomic uint64_t written;    /* all bytes below this offset have been written to the device */
     _Atomic uint64_t marked_end; /* no record with a marked (damaged) unit ends after this offset */
-    _Atomic int64_t records;     /* records that it must contain, excluding EXTENT and SUMMARY */
+    _Atomic int64_t records;     /* records appended to it, excluding EXTENT and SUMMARY */
     uint64_t used_bytes;         /* end of the last record; final once sealed */
     struct gb_segment_expiry expiry;
     struct gb_packing packing; /* once sealed, guarded by the lock of the table */

@@ -13,12 +13,14 @@
  * A record may be obsolete only because of a batch that a crash could still undo. It is then needed
  * only if the batch is undone, which nothing at the end of the log can express: recovery would
  * apply a copy after the batch's delete, and a tombstone even without the batch. In its original
- * place it is right in both cases. So the block is written there again for such a record, and the
- * other records are still appended again, because that place has just failed.
+ * place it is right in both cases. So the block is also written there again. That place has just
+ * failed, so the rescue still handles all records as usual, except those of deleted keys.
  *
  * Invariants: The list is sorted by serial. Reads are served from a failed block until it is
  * rescued, and afterwards for as long as earlier requests may still use its old place. No caller is
- * told that a block is durable while that block or an earlier one awaits rescue.
+ * told that a block is durable while that block or an earlier one awaits rescue. The old
+ * segment's count of records stays as it is: a failed write may have stored some, and with a lower
+ * count they would hide the loss of others after a failed sync.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -162,12 +164,18 @@ static bool is_deleted_by_batch(struct gb_lane *lane, const struct gb_record *re
            (tombstone == GB_TOMBSTONE_AFTER_SYNC && !atomic_load(&lane->store->log_has_unindexed));
 }
 
-/* Returns whether a batch that a crash could undo may have replaced or deleted the record's key. */
-static bool may_need_original_place(struct gb_lane *lane, const struct gb_record *record,
-                                    const unsigned char *key)
+/* What a batch that a crash could undo may have done to a record's key. */
+enum later_change {
+    UNCHANGED,
+    REPLACED, /* cannot be told from a plain put or a move while any batch is unsettled */
+    DELETED,
+};
+
+static enum later_change find_later_change(struct gb_lane *lane, const struct gb_record *record,
+                                           const unsigned char *key)
 {
     if (record->key_len == 0) {
-        return false;
+        return UNCHANGED;
     }
     struct gb_lookup lookup;
     const struct gb_item *item = gb_catalog_lock(lane->store, key, record->key_len, &lookup);
@@ -175,10 +183,12 @@ static bool may_need_original_place(struct gb_lane *lane, const struct gb_record
     const uint64_t current = is_present ? atomic_load(&item->sequence) : 0;
     gb_catalog_unlock(&lookup);
     if (is_present) {
-        return current > record->sequence && gb_batches_may_undo(&lane->store->batches, current);
+        const bool may_undo = gb_batches_may_undo(&lane->store->batches, current);
+        return current > record->sequence && may_undo ? REPLACED : UNCHANGED;
     }
-    return gb_batch_deletes_check(lane, (struct goblin_slice){key, record->key_len},
-                                  record->sequence) != GB_TOMBSTONE_SAFE;
+    const enum gb_tombstone tombstone =
+        gb_batch_deletes_check(lane, (struct goblin_slice){key, record->key_len}, record->sequence);
+    return tombstone == GB_TOMBSTONE_SAFE ? UNCHANGED : DELETED;
 }
 
 /* The result of appending a record again. */
@@ -193,7 +203,6 @@ struct salvage {
     struct gb_rescue *rescue;
     bool tried_in_place; /* the block's write was repeated at its original place */
     bool is_in_place;    /* and that succeeded */
-    int64_t records;     /* records of the block processed so far */
     /* The payload's marked units, which stay marked in the copy. */
     struct gb_damaged_units damaged;
     unsigned char head[GB_RECORD_HEADER + GOBLIN_KEY_MAX];
@@ -394,19 +403,9 @@ static int write_in_place(struct gb_lane *lane, struct gb_rescue *rescue)
     if (headless) {
         segment->writing.failed_headers = GB_FAILED_SECOND_HEADER;
     }
-    rescue->lost = false;
+    rescue->lacks_headers = false;
     gb_lane_mark_dirty(lane, segment);
     return 0;
-}
-
-/* Returns whether the block is at its original place. The first call tries to write it there. */
-static bool ensure_in_place(struct gb_lane *lane, struct salvage *salvage)
-{
-    if (!salvage->tried_in_place) {
-        salvage->tried_in_place = true;
-        salvage->is_in_place = write_in_place(lane, salvage->rescue) == 0;
-    }
-    return salvage->is_in_place;
 }
 
 /* Reads the record at `offset` and appends it again if it is needed. Sets *end to the record's end,
@@ -439,13 +438,15 @@ static int salvage_record(struct gb_lane *lane, struct gb_segment_reader *reader
     if (record.type == GB_RECORD_SUMMARY || record.type == GB_RECORD_EXTENT) {
         return 0; /* the summary is abandoned with its segment; extents count only through a PUT */
     }
-    if (may_need_original_place(lane, &record, key)) {
+    const enum later_change change = find_later_change(lane, &record, key);
+    if (change != UNCHANGED && !salvage->tried_in_place) {
         /* If the place fails again, go on without it: waiting for it could stop the lane. */
-        if (ensure_in_place(lane, salvage)) {
-            return 0;
-        }
+        salvage->tried_in_place = true;
+        salvage->is_in_place = write_in_place(lane, salvage->rescue) == 0;
     }
-    salvage->records++;
+    if (change == DELETED && salvage->is_in_place) {
+        return 0;
+    }
     rc = fetch_payload(lane, reader, &layout, salvage);
     if (rc < 0) {
         return classify_read_error(lane, reader, offset, rc);
@@ -469,7 +470,7 @@ static void rewrite_header(struct gb_lane *lane, struct gb_rescue *rescue)
         gb_headers_write(lane->store, segment, 1) < 0) {
         segment->writing.failed_headers = GB_FAILED_BOTH_HEADERS;
         if (segment->writing.block_written) {
-            rescue->lost = true;
+            rescue->lacks_headers = true;
         }
     }
 }
@@ -495,7 +496,6 @@ static int salvage_block(struct gb_lane *lane, struct gb_rescue *rescue)
     salvage->rescue = rescue;
     salvage->tried_in_place = false;
     salvage->is_in_place = false;
-    salvage->records = 0;
     salvage->damaged = (struct gb_damaged_units){.bits = NULL};
     struct gb_segment_reader reader;
     int rc = gb_segment_reader_open(&reader, &lane->store->segments, rescue->segment);
@@ -517,8 +517,6 @@ static int salvage_block(struct gb_lane *lane, struct gb_rescue *rescue)
             offset = end;
         }
     }
-    /* The old segment is no longer expected to hold these records. */
-    atomic_fetch_sub(&rescue->segment->records, rc == 0 ? salvage->records : 0);
     gb_segment_reader_close(&reader);
     gb_damaged_units_fini(&salvage->damaged);
     free(salvage);
@@ -583,7 +581,7 @@ int gb_lane_rescue(struct gb_lane *lane)
         }
         if (rc == 0) {
             rescue->done = true;
-            if (rescue->lost) {
+            if (rescue->lost || rescue->lacks_headers) {
                 lane->lost_serial = gb_max(lane->lost_serial, rescue->serial);
             }
             /* Callers that wait for this block must now wait for the blocks with the copies. */

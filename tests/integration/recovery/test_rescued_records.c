@@ -1,18 +1,20 @@
 /*
- * Tests that a failed write loses no record that an unfinished batch has made obsolete.
+ * Tests that a failed write loses no record that is still needed, or is reported if it does.
  *
  * When the write of a block of log records fails, a *rescue* saves the records that are still
  * needed (lane_rescue.c). A record looks obsolete if a later batch has deleted or replaced its
  * key. But a crash can undo that batch, and the record is then needed after all.
  *
- * The store has two *lanes*, which are separate streams of the log. Most tests end with a batch
+ * The store has two *lanes*, which are separate streams of the log. The first tests end with a batch
  * that changes a key in the first lane and stores one in the second. Only the first lane is synced,
  * so the power cut undoes that batch, and must keep everything before it.
  */
+#include <errno.h>
 #include <goblin/batch.h>
 #include <stdio.h>
 
 #include "engine/log/lane_internal.h"
+#include "engine/maintenance.h"
 #include "lib/simstore.h"
 
 struct keys {
@@ -49,6 +51,21 @@ static struct keys open_store(struct gb_simstore *sim)
     keys.neighbour = next_key(sim, 0, &next);
     keys.other_lane = next_key(sim, 1, &next);
     return keys;
+}
+
+static void put_buffered(struct gb_simstore *sim, struct goblin_slice key)
+{
+    const struct goblin_put_options buffered = {.durability = GOBLIN_DURABILITY_NONE};
+    assert_int_equal(goblin_put(sim->store, key, GOBLIN_LITERAL("value"), &buffered, NULL),
+                     GOBLIN_OK);
+}
+
+/* Makes the page at `offset` of a segment unreadable. */
+static void make_unreadable(struct gb_simstore *sim, uint32_t slot, uint64_t offset)
+{
+    char path[32];
+    (void)snprintf(path, sizeof(path), "/one/%08u.seg", slot);
+    assert_int_equal(simdisk_unreadable(sim->disk, path, offset, GB_BLOCK), 0);
 }
 
 /* Commits a batch that stores or deletes `key`, and stores `second`. */
@@ -98,9 +115,7 @@ static void batch__stays_whole_if_a_later_delete_of_its_key_is_undone(struct gb_
 static void put__survives_if_a_later_delete_of_its_key_is_undone(struct gb_simstore *sim)
 {
     const struct keys keys = open_store(sim);
-    const struct goblin_put_options buffered = {.durability = GOBLIN_DURABILITY_NONE};
-    assert_int_equal(goblin_put(sim->store, keys.changed, GOBLIN_LITERAL("value"), &buffered, NULL),
-                     GOBLIN_OK);
+    put_buffered(sim, keys.changed);
     commit_pair(sim, keys.changed, true, keys.other_lane);
     fail_write_and_cut_power(sim, &keys);
     struct goblin_info info;
@@ -110,9 +125,7 @@ static void put__survives_if_a_later_delete_of_its_key_is_undone(struct gb_simst
 static void put__survives_if_a_later_put_of_its_key_is_undone(struct gb_simstore *sim)
 {
     const struct keys keys = open_store(sim);
-    const struct goblin_put_options buffered = {.durability = GOBLIN_DURABILITY_NONE};
-    assert_int_equal(goblin_put(sim->store, keys.changed, GOBLIN_LITERAL("value"), &buffered, NULL),
-                     GOBLIN_OK);
+    put_buffered(sim, keys.changed);
     commit_pair(sim, keys.changed, false, keys.other_lane);
     fail_write_and_cut_power(sim, &keys);
     struct goblin_info info;
@@ -140,20 +153,86 @@ static void puts__survive_if_the_original_place_of_their_block_goes_bad(struct g
     const struct keys keys = open_store(sim);
     const struct gb_lane *lane = &sim->store->lanes[0];
     const uint64_t block_offset = lane->position;
-    char path[32];
-    (void)snprintf(path, sizeof(path), "/one/%08u.seg", lane->segment->slot);
-    const struct goblin_put_options buffered = {.durability = GOBLIN_DURABILITY_NONE};
-    assert_int_equal(goblin_put(sim->store, keys.changed, GOBLIN_LITERAL("value"), &buffered, NULL),
-                     GOBLIN_OK);
+    const uint32_t slot = lane->segment->slot;
+    put_buffered(sim, keys.changed);
     commit_pair(sim, keys.changed, true, keys.other_lane);
-    assert_int_equal(
-        goblin_put(sim->store, keys.neighbour, GOBLIN_LITERAL("value"), &buffered, NULL),
-        GOBLIN_OK);
+    put_buffered(sim, keys.neighbour);
     fail_write_and_sync_first_lane(sim);
-    assert_int_equal(simdisk_unreadable(sim->disk, path, block_offset, GB_BLOCK), 0);
+    make_unreadable(sim, slot, block_offset);
     sim->options.degraded = true;
     gb_simstore_crash(sim);
     assert_int_equal(goblin_stat(sim->store, keys.neighbour, NULL), GOBLIN_OK);
+}
+
+/* The block's write fails. Then a sync fails, and the kernel forgets the unsynced pages. A later sync
+ * succeeds, and the power is cut. */
+static void fail_write_and_sync_and_cut_power(struct gb_simstore *sim)
+{
+    simdisk_fail_nth(sim->disk, SIMDISK_WRITE, 1);
+    assert_int_equal(goblin_flush(sim->store), GOBLIN_OK);
+    simdisk_fail_nth(sim->disk, SIMDISK_SYNC, 1);
+    assert_int_equal(goblin_sync(sim->store), -EIO);
+    simdisk_drop_caches(sim->disk);
+    for (unsigned seconds = 0; goblin_sync(sim->store) != GOBLIN_OK; seconds++) {
+        assert_true(seconds < 10);
+        sim->now_ms += 1000;
+        gb_maintenance_tick(sim->store);
+    }
+    simdisk_power_cut(sim->disk);
+    gb_simstore_crash(sim);
+}
+
+static void batch__survives_a_failed_write_and_sync_if_its_key_was_overwritten(
+    struct gb_simstore *sim)
+{
+    const struct keys keys = open_store(sim);
+    commit_pair(sim, keys.changed, false, keys.neighbour);
+    put_buffered(sim, keys.changed);
+    fail_write_and_sync_and_cut_power(sim);
+    assert_int_equal(goblin_stat(sim->store, keys.neighbour, NULL), GOBLIN_OK);
+}
+
+/* The store notices a lost delete by counting the segment's records. Those that the failed write
+ * has stored after all must not make up for it. */
+static void delete__survives_a_failed_sync_behind_a_failed_write(struct gb_simstore *sim)
+{
+    const struct keys keys = open_store(sim);
+    put_buffered(sim, keys.changed);
+    assert_int_equal(goblin_sync(sim->store), GOBLIN_OK);
+    const struct goblin_put_options written = {.durability = GOBLIN_DURABILITY_WRITTEN};
+    assert_int_equal(goblin_delete(sim->store, keys.changed, &written), GOBLIN_OK);
+    for (unsigned i = 0; i < 10; i++) {
+        put_buffered(sim, keys.neighbour);
+    }
+    fail_write_and_sync_and_cut_power(sim);
+    assert_int_equal(goblin_stat(sim->store, keys.changed, NULL), GOBLIN_MISS);
+}
+
+/* A put begins in a written block that has become unreadable, and ends in the failed block. Writing
+ * that one to its original place does not save the put. */
+static void sync__fails_if_the_start_of_a_rescued_put_is_unreadable(struct gb_simstore *sim)
+{
+    const struct keys keys = open_store(sim);
+    struct gb_lane *lane = &sim->store->lanes[0];
+    for (uint64_t number = 0; lane->current == NULL || lane->current->spills_from == 0; number++) {
+        struct gb_key key;
+        const struct goblin_slice name = gb_key_at(&key, number);
+        if (gb_store_lane(sim->store, name.data, name.len) == lane) {
+            gb_simstore_put(sim, number, 20000);
+        }
+    }
+    gb_lane_lock(lane);
+    while (sim->store->io->ops->queue_in_flight(lane->queue) > 0) {
+        (void)gb_lane_reap(lane, -1);
+    }
+    gb_lane_unlock(lane);
+    commit_pair(sim, keys.changed, false, keys.neighbour);
+    put_buffered(sim, keys.changed);
+    make_unreadable(sim, lane->segment->slot, lane->current->offset - GB_BLOCK);
+    simdisk_fail_nth(sim->disk, SIMDISK_WRITE, 1);
+    assert_int_equal(goblin_sync(sim->store), -EIO);
+    sim->options.degraded = true;
+    gb_simstore_crash(sim);
 }
 
 struct scenario {
@@ -165,7 +244,7 @@ struct scenario {
 static void run_on_several_disks(void **state)
 {
     const struct scenario *scenario = *state;
-    for (uint64_t seed = 1; seed <= 16; seed++) {
+    for (uint64_t seed = 1; seed <= 40; seed++) {
         void *fixture = NULL;
         assert_int_equal(gb_simstore_setup(&fixture), 0);
         struct gb_simstore *sim = fixture;
@@ -192,6 +271,9 @@ int main(void)
         SCENARIO(put__survives_if_a_later_put_of_its_key_is_undone),
         SCENARIO(delete__survives_if_a_later_put_of_its_key_is_undone),
         SCENARIO(puts__survive_if_the_original_place_of_their_block_goes_bad),
+        SCENARIO(batch__survives_a_failed_write_and_sync_if_its_key_was_overwritten),
+        SCENARIO(delete__survives_a_failed_sync_behind_a_failed_write),
+        SCENARIO(sync__fails_if_the_start_of_a_rescued_put_is_unreadable),
     };
-    return gb_fixture_run("rescued_deletes", tests);
+    return gb_fixture_run("rescued_records", tests);
 }
