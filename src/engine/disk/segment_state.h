@@ -108,6 +108,10 @@ struct gb_segment_writing {
     /* One of its records replaces a record that a rescue has copied to a later segment. The cleaner
      * reads this without the lock. */
     _Atomic bool overrides_later;
+    /* The records that start in this range were in blocks whose write failed, and a rescue has
+     * taken them out of the segment's count. The cleaner reads this without the lock. */
+    _Atomic uint64_t rescued_from;
+    _Atomic uint64_t rescued_to;
 };
 
 /* The device errors of this generation. Any thread may report one. */
@@ -164,7 +168,7 @@ struct gb_segment {
     _Atomic uint64_t batch;      /* the latest batch with a record here; 0: none */
     _Atomic uint64_t written;    /* all bytes below this offset have been written to the device */
     _Atomic uint64_t marked_end; /* no record with a marked (damaged) unit ends after this offset */
-    _Atomic int64_t records;     /* records appended to it, excluding EXTENT and SUMMARY */
+    _Atomic int64_t records;     /* records that it must contain, excluding EXTENT and SUMMARY */
     uint64_t used_bytes;         /* end of the last record; final once sealed */
     struct gb_segment_expiry expiry;
     struct gb_packing packing; /* once sealed, guarded by the lock of the table */
@@ -204,6 +208,14 @@ static inline bool gb_segment_is_at_risk(const struct gb_segment *segment)
 {
     return atomic_load(&segment->health.unsafe) &&
            (atomic_load(&segment->dirty) || atomic_load(&segment->stream_dirty));
+}
+
+/* Returns whether the record at `offset` was rescued. A failed write may have stored it anyway. It
+ * is not counted, because it would hide the loss of another record. */
+static inline bool gb_segment_is_rescued(const struct gb_segment *segment, uint64_t offset)
+{
+    return offset >= atomic_load(&segment->writing.rescued_from) &&
+           offset < atomic_load(&segment->writing.rescued_to);
 }
 
 #endif

@@ -287,7 +287,8 @@ static int on_record(void *arg, const struct gb_entry *entry)
     struct emptying *emptying = arg;
     struct gb_mover *mover = &emptying->mover;
     note_progress(emptying, entry->place);
-    if (entry->record.type != GB_RECORD_EXTENT) {
+    if (entry->record.type != GB_RECORD_EXTENT &&
+        !gb_segment_is_rescued(emptying->victim.segment, entry->place)) {
         emptying->records++;
     }
     mover->member_written = false;

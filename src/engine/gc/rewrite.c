@@ -76,7 +76,9 @@ static int verify_entry(void *arg, const struct gb_entry *entry)
 {
     struct verification *verification = arg;
     if (entry->record.type != GB_RECORD_EXTENT) {
-        verification->records++;
+        if (!gb_segment_is_rescued(verification->extents.segment, entry->place)) {
+            verification->records++;
+        }
         return 0;
     }
     struct gb_layout layout;

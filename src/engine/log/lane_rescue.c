@@ -18,9 +18,7 @@
  *
  * Invariants: The list is sorted by serial. Reads are served from a failed block until it is
  * rescued, and afterwards for as long as earlier requests may still use its old place. No caller is
- * told that a block is durable while that block or an earlier one awaits rescue. The old
- * segment's count of records stays as it is: a failed write may have stored some, and with a lower
- * count they would hide the loss of others after a failed sync.
+ * told that a block is durable while that block or an earlier one awaits rescue.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -203,6 +201,7 @@ struct salvage {
     struct gb_rescue *rescue;
     bool tried_in_place; /* the block's write was repeated at its original place */
     bool is_in_place;    /* and that succeeded */
+    int64_t records;     /* records processed so far that the segment still counts */
     /* The payload's marked units, which stay marked in the copy. */
     struct gb_damaged_units damaged;
     unsigned char head[GB_RECORD_HEADER + GOBLIN_KEY_MAX];
@@ -447,6 +446,9 @@ static int salvage_record(struct gb_lane *lane, struct gb_segment_reader *reader
     if (change == DELETED && salvage->is_in_place) {
         return 0;
     }
+    if (!gb_segment_is_rescued(reader->segment, offset)) {
+        salvage->records++;
+    }
     rc = fetch_payload(lane, reader, &layout, salvage);
     if (rc < 0) {
         return classify_read_error(lane, reader, offset, rc);
@@ -485,6 +487,22 @@ static int skip_if_corrupt(struct gb_rescue *rescue, int rc)
     return rc == GOBLIN_ECORRUPT ? 0 : rc;
 }
 
+/* Notes that the old segment is no longer expected to hold the block's records. Its range of
+ * rescued records grows only by adjacent blocks, so that it never covers a record that is
+ * expected. */
+static void uncount_records(const struct gb_rescue *rescue, int64_t records)
+{
+    struct gb_segment_writing *writing = &rescue->segment->writing;
+    atomic_fetch_sub(&rescue->segment->records, records);
+    if (atomic_load(&writing->rescued_to) == 0) {
+        atomic_store(&writing->rescued_from,
+                     rescue->spills_from != 0 ? rescue->spills_from : rescue->offset);
+    } else if (rescue->offset != atomic_load(&writing->rescued_to)) {
+        return;
+    }
+    atomic_store(&writing->rescued_to, rescue->offset + gb_align_up(rescue->fill, GB_BLOCK));
+}
+
 /* Appends again all needed records that have bytes in the failed block. Returns 0 or an error. */
 static int salvage_block(struct gb_lane *lane, struct gb_rescue *rescue)
 {
@@ -496,6 +514,7 @@ static int salvage_block(struct gb_lane *lane, struct gb_rescue *rescue)
     salvage->rescue = rescue;
     salvage->tried_in_place = false;
     salvage->is_in_place = false;
+    salvage->records = 0;
     salvage->damaged = (struct gb_damaged_units){.bits = NULL};
     struct gb_segment_reader reader;
     int rc = gb_segment_reader_open(&reader, &lane->store->segments, rescue->segment);
@@ -516,6 +535,9 @@ static int salvage_block(struct gb_lane *lane, struct gb_rescue *rescue)
             rc = skip_if_corrupt(rescue, rc);
             offset = end;
         }
+    }
+    if (rc == 0 && !salvage->is_in_place) {
+        uncount_records(rescue, salvage->records);
     }
     gb_segment_reader_close(&reader);
     gb_damaged_units_fini(&salvage->damaged);

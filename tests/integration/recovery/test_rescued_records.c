@@ -5,14 +5,15 @@
  * needed (lane_rescue.c). A record looks obsolete if a later batch has deleted or replaced its
  * key. But a crash can undo that batch, and the record is then needed after all.
  *
- * The store has two *lanes*, which are separate streams of the log. The first tests end with a batch
- * that changes a key in the first lane and stores one in the second. Only the first lane is synced,
- * so the power cut undoes that batch, and must keep everything before it.
+ * The store has two *lanes*, which are separate streams of the log. The first tests end with a
+ * batch that changes a key in the first lane and stores one in the second. Only the first lane is
+ * synced, so the power cut undoes that batch, and must keep everything before it.
  */
 #include <errno.h>
 #include <goblin/batch.h>
 #include <stdio.h>
 
+#include "engine/log/footers.h"
 #include "engine/log/lane_internal.h"
 #include "engine/maintenance.h"
 #include "lib/simstore.h"
@@ -164,15 +165,18 @@ static void puts__survive_if_the_original_place_of_their_block_goes_bad(struct g
     assert_int_equal(goblin_stat(sim->store, keys.neighbour, NULL), GOBLIN_OK);
 }
 
-/* The block's write fails. Then a sync fails, and the kernel forgets the unsynced pages. A later sync
- * succeeds, and the power is cut. */
-static void fail_write_and_sync_and_cut_power(struct gb_simstore *sim)
+/* The block's write fails. Then syncs fail, and if it `forgets`, the kernel drops the
+ * unsynced pages. A later sync succeeds, and the power is cut. */
+static void fail_write_and_sync_and_cut_power(struct gb_simstore *sim, bool forgets)
 {
     simdisk_fail_nth(sim->disk, SIMDISK_WRITE, 1);
     assert_int_equal(goblin_flush(sim->store), GOBLIN_OK);
-    simdisk_fail_nth(sim->disk, SIMDISK_SYNC, 1);
+    simdisk_outage(sim->disk, 1u << SIMDISK_SYNC, -EIO);
     assert_int_equal(goblin_sync(sim->store), -EIO);
-    simdisk_drop_caches(sim->disk);
+    simdisk_outage(sim->disk, 0, 0);
+    if (forgets) {
+        simdisk_drop_caches(sim->disk);
+    }
     for (unsigned seconds = 0; goblin_sync(sim->store) != GOBLIN_OK; seconds++) {
         assert_true(seconds < 10);
         sim->now_ms += 1000;
@@ -188,7 +192,7 @@ static void batch__survives_a_failed_write_and_sync_if_its_key_was_overwritten(
     const struct keys keys = open_store(sim);
     commit_pair(sim, keys.changed, false, keys.neighbour);
     put_buffered(sim, keys.changed);
-    fail_write_and_sync_and_cut_power(sim);
+    fail_write_and_sync_and_cut_power(sim, true);
     assert_int_equal(goblin_stat(sim->store, keys.neighbour, NULL), GOBLIN_OK);
 }
 
@@ -204,8 +208,34 @@ static void delete__survives_a_failed_sync_behind_a_failed_write(struct gb_simst
     for (unsigned i = 0; i < 10; i++) {
         put_buffered(sim, keys.neighbour);
     }
-    fail_write_and_sync_and_cut_power(sim);
+    fail_write_and_sync_and_cut_power(sim, true);
     assert_int_equal(goblin_stat(sim->store, keys.changed, NULL), GOBLIN_MISS);
+}
+
+/* The rescue takes the last free segment, so the old one must be verified where it is. That must
+ * not take the records that were rescued from it for lost ones. */
+static void full_store__recovers_from_a_failed_write_and_sync(struct gb_simstore *sim)
+{
+    sim->options.mode = GOBLIN_MODE_STORE;
+    sim->options.dir_count = sim->options.lanes = 1;
+    sim->options.size_bytes = 8 * GB_MIB;
+    gb_simstore_open(sim);
+    uint64_t count = 0;
+    while (gb_simstore_try_put(sim, count, 40000, count, GOBLIN_DURABILITY_WRITTEN) == GOBLIN_OK) {
+        count++;
+    }
+    assert_int_equal(goblin_sync(sim->store), GOBLIN_OK);
+    (void)gb_lane_roll(&sim->store->lanes[0]);
+    gb_footers_settle(sim->store, true);
+    struct gb_key key;
+    const struct goblin_put_options written = {.durability = GOBLIN_DURABILITY_WRITTEN};
+    assert_int_equal(goblin_delete(sim->store, gb_key_at(&key, 0), &written), GOBLIN_OK);
+    const struct goblin_put_options buffered = {.durability = GOBLIN_DURABILITY_NONE};
+    assert_int_equal(goblin_delete(sim->store, gb_key_at(&key, 1), &buffered), GOBLIN_OK);
+    fail_write_and_sync_and_cut_power(sim, false);
+    for (uint64_t number = 0; number < count; number++) {
+        assert_int_equal(gb_simstore_has(sim, number), number >= 2);
+    }
 }
 
 /* A put begins in a written block that has become unreadable, and ends in the failed block. Writing
@@ -273,6 +303,7 @@ int main(void)
         SCENARIO(puts__survive_if_the_original_place_of_their_block_goes_bad),
         SCENARIO(batch__survives_a_failed_write_and_sync_if_its_key_was_overwritten),
         SCENARIO(delete__survives_a_failed_sync_behind_a_failed_write),
+        SCENARIO(full_store__recovers_from_a_failed_write_and_sync),
         SCENARIO(sync__fails_if_the_start_of_a_rescued_put_is_unreadable),
     };
     return gb_fixture_run("rescued_records", tests);
