@@ -44,6 +44,7 @@ struct simspace {
     uint64_t needed_bytes;    /* live, held by streams, and what the operation writes */
     uint64_t evictable_bytes; /* the part of that which a volatile store may evict */
     uint64_t evicted;
+    bool had_pins;     /* a segment was pinned when the step began */
     bool no_free_left; /* a drive is missing, and it had all the free segments */
     bool has_evicted;  /* set when the step's evictions are judged, which follows its replies */
 };

@@ -64,6 +64,7 @@ void simspace_step(struct simrun *run)
     struct goblin_stats stats;
     goblin_stats(run->store, &stats);
     run->space = (struct simspace){
+        .had_pins = simholds_pinned_segments(run) > 0,
         .needed_bytes = stats.live_bytes - expired_bytes(run) + held_by_streams(run) +
                         simholds_pinned_segments(run) * run->options.segment_bytes,
         .evictable_bytes = stats.volatile_mode != 0 ? unexpired_evictable_bytes(run) : 0,
@@ -163,9 +164,11 @@ static bool is_short_of_readable_segments(struct goblin *store)
 static void note_pressure_on_pins(struct simrun *run)
 {
     const uint64_t pinned = simholds_pinned_segments(run);
+    /* A pin that has lost its segment within this step no longer counts in `pinned`. */
+    const bool has_pins = pinned > 0 || run->space.had_pins;
     if (simfaults_given_up(run) ||
-        (pinned > 0 && (4 * pinned > gb_segments_usable_count(&run->store->segments) ||
-                        may_be_short_of_space(run) || is_short_of_readable_segments(run->store)))) {
+        (has_pins && (4 * pinned > gb_segments_usable_count(&run->store->segments) ||
+                      may_be_short_of_space(run) || is_short_of_readable_segments(run->store)))) {
         simholds_allow_losses(run);
     }
 }
