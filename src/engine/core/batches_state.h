@@ -18,7 +18,8 @@ struct gb_pending;
 /* A batch that has records in the log but must not take effect. */
 struct gb_reject {
     uint64_t batch;
-    bool drops; /* the values that its keys had before are invalid too */
+    bool drops;       /* the values that its keys had before are invalid too */
+    uint32_t members; /* set by recovery: the batch has at least this many */
 };
 
 /* A list of rejected batches, in ascending order of batch number. */

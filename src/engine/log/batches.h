@@ -120,6 +120,11 @@ enum gb_verdict {
 
 enum gb_verdict gb_batches_verdict(const struct goblin *store, const struct gb_record *record);
 
+/* Returns how many members the record's rejected batch is known to have. That is its size, unless
+ * nothing but the first record of an ordered batch was found, which does not give the size. Then it
+ * includes one of the missing members. */
+uint32_t gb_batches_known_members(const struct goblin *store, const struct gb_record *record);
+
 /* Returns whether the record counts whatever else the replay finds: it belongs to no batch, or to
  * a settled one that is not rejected. */
 bool gb_batches_is_ordinary(const struct goblin *store, const struct gb_record *record);

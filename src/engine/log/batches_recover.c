@@ -177,6 +177,17 @@ enum gb_verdict gb_batches_verdict(const struct goblin *store, const struct gb_r
     return reject->drops ? GB_VERDICT_DROPS : GB_VERDICT_VOID;
 }
 
+uint32_t gb_batches_known_members(const struct goblin *store, const struct gb_record *record)
+{
+    const struct gb_membership membership = gb_record_membership(record);
+    if (!membership.is_ordered || membership.members == 1) {
+        return membership.members;
+    }
+    const struct gb_reject *reject = gb_rejects_find(&store->batches.rejects, record->link);
+    GB_ASSERT(reject != NULL);
+    return (uint32_t)gb_max(reject->members, 2);
+}
+
 bool gb_batches_is_ordinary(const struct goblin *store, const struct gb_record *record)
 {
     return !gb_record_is_member(record) || (record->link <= store->batches.known &&
@@ -348,9 +359,11 @@ static int collect_rejects(struct goblin *store, bool lossy, struct gb_rejects *
         }
         GB_DEV_ASSERT(rejects->count == 0 ||
                       rejects->list[rejects->count - 1].batch < batch_count.batch);
+        /* A record that is alone may be the first of an ordered batch, and not give the size. */
+        const uint32_t members = batch_count.found > 1 ? batch_count.members : 1;
         rc = gb_rejects_reserve(rejects);
         if (rc == 0) {
-            rejects->list[rejects->count++] = (struct gb_reject){batch_count.batch, drops};
+            rejects->list[rejects->count++] = (struct gb_reject){batch_count.batch, drops, members};
         }
         /* Queue the VOID records even if one was found: the other lanes may have had no space for
          * theirs. */

@@ -26,6 +26,7 @@
 #include "engine/disk/drive_read.h"
 #include "engine/format/format_membership.h"
 #include "engine/format/format_pending.h"
+#include "engine/log/batches.h"
 #include "engine/log/pending.h"
 #include "engine/recovery/run_state.h"
 #include "engine/util/compare.h"
@@ -333,15 +334,21 @@ void gb_unwritten_on_amend(struct goblin *store, const struct gb_record *record,
     }
 }
 
-/* Compares, for bsearch, the range of sequences of a member's batch with a saved sequence. */
-static int compare_with_batch(const void *member, const void *entry)
+/* The sequences of a batch's members. */
+struct batch_range {
+    uint64_t first;
+    uint32_t count;
+};
+
+/* Compares, for bsearch, a batch's range with a saved sequence. */
+static int compare_with_batch(const void *batch, const void *entry)
 {
-    const struct gb_record *record = member;
+    const struct batch_range *range = batch;
     uint64_t sequence = *(const uint64_t *)entry;
-    if (sequence < record->link) {
+    if (sequence < range->first) {
         return 1;
     }
-    return sequence - record->link < gb_record_membership(record).members ? 0 : -1;
+    return sequence - range->first < range->count ? 0 : -1;
 }
 
 /* Treats the member as a saved change if the list has any member of its batch. The entry of a
@@ -352,9 +359,12 @@ int gb_unwritten_on_void_member(struct goblin *store, const struct gb_record *re
 {
     GB_DEV_ASSERT(gb_record_is_member(record));
     struct gb_unwritten *list = store->unwritten;
-    if (list == NULL || list->sequences.len == 0 || record->key_len == 0 ||
-        bsearch(record, list->sequences.data, list->sequences.len / 8, 8, compare_with_batch) ==
-            NULL) {
+    if (list == NULL || list->sequences.len == 0 || record->key_len == 0) {
+        return 0;
+    }
+    const struct batch_range range = {record->link, gb_batches_known_members(store, record)};
+    if (bsearch(&range, list->sequences.data, list->sequences.len / 8, 8, compare_with_batch) ==
+        NULL) {
         return 0;
     }
     return add_change(list, gb_pending_hash(store->segments.store_id, key, record->key_len),
