@@ -162,10 +162,10 @@ static bool is_deleted_by_batch(struct gb_lane *lane, const struct gb_record *re
            (tombstone == GB_TOMBSTONE_AFTER_SYNC && !atomic_load(&lane->store->log_has_unindexed));
 }
 
-/* What a batch that a crash could undo may have done to a record's key. */
+/* The change that a batch, which a crash could undo, may have made to a record's key. */
 enum later_change {
     UNCHANGED,
-    REPLACED, /* cannot be told from a plain put or a move while any batch is unsettled */
+    REPLACED, /* a plain put or a move looks the same while any batch is unsettled */
     DELETED,
 };
 
@@ -439,7 +439,7 @@ static int salvage_record(struct gb_lane *lane, struct gb_segment_reader *reader
     }
     const enum later_change change = find_later_change(lane, &record, key);
     if (change != UNCHANGED && !salvage->tried_in_place) {
-        /* If the place fails again, go on without it: waiting for it could stop the lane. */
+        /* If the place fails again, continue without it: waiting for it could stop the lane. */
         salvage->tried_in_place = true;
         salvage->is_in_place = write_in_place(lane, salvage->rescue) == 0;
     }
