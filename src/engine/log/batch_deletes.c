@@ -14,8 +14,7 @@ void gb_batch_deletes_add(struct gb_lane *lane, struct gb_batch_delete entry)
     deletes->entries[lane->number * size + *newest] = entry;
 }
 
-enum gb_tombstone gb_batch_deletes_check(struct gb_lane *lane, struct goblin_slice key,
-                                         uint64_t sequence)
+uint64_t gb_batch_deletes_latest(struct gb_lane *lane, struct goblin_slice key)
 {
     GB_ASSERT_LOCKED(&lane->lock);
     struct goblin *store = lane->store;
@@ -28,12 +27,24 @@ enum gb_tombstone gb_batch_deletes_check(struct gb_lane *lane, struct goblin_sli
     for (uint32_t i = 0; i < size; i++, at = (at > 0 ? at : size) - 1) {
         const struct gb_batch_delete *entry = &deletes->entries[lane->number * size + at];
         if (entry->batch <= durable) {
-            return GB_TOMBSTONE_SAFE;
+            return 0;
         }
         if (entry->hash == hash) {
-            return sequence != 0 && entry->batch > sequence ? GB_TOMBSTONE_UNNEEDED
-                                                            : GB_TOMBSTONE_AFTER_SYNC;
+            return entry->batch;
         }
+    }
+    return GB_BATCH_FORGOTTEN;
+}
+
+enum gb_tombstone gb_batch_deletes_check(struct gb_lane *lane, struct goblin_slice key,
+                                         uint64_t sequence)
+{
+    const uint64_t batch = gb_batch_deletes_latest(lane, key);
+    if (batch == 0) {
+        return GB_TOMBSTONE_SAFE;
+    }
+    if (batch != GB_BATCH_FORGOTTEN && sequence != 0 && batch > sequence) {
+        return GB_TOMBSTONE_UNNEEDED;
     }
     return GB_TOMBSTONE_AFTER_SYNC;
 }

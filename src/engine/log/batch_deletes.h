@@ -18,6 +18,12 @@
 /* Records that a batch has removed a key's object. The lane must be locked. */
 void gb_batch_deletes_add(struct gb_lane *lane, struct gb_batch_delete entry);
 
+#define GB_BATCH_FORGOTTEN UINT64_MAX
+
+/* Returns the latest batch that has deleted the key and may not be durable, 0 if there is none, or
+ * GB_BATCH_FORGOTTEN if the lane no longer knows. The lane must be locked. */
+uint64_t gb_batch_deletes_latest(struct gb_lane *lane, struct goblin_slice key);
+
 enum gb_tombstone {
     GB_TOMBSTONE_SAFE,
     GB_TOMBSTONE_UNNEEDED,

@@ -184,9 +184,10 @@ static enum later_change find_later_change(struct gb_lane *lane, const struct gb
         const bool may_undo = gb_batches_may_undo(&lane->store->batches, current);
         return current > record->sequence && may_undo ? REPLACED : UNCHANGED;
     }
-    const enum gb_tombstone tombstone =
-        gb_batch_deletes_check(lane, (struct goblin_slice){key, record->key_len}, record->sequence);
-    return tombstone == GB_TOMBSTONE_SAFE ? UNCHANGED : DELETED;
+    const uint64_t batch =
+        gb_batch_deletes_latest(lane, (struct goblin_slice){key, record->key_len});
+    /* A batch's own delete does not count: its sequence is at least the batch's number. */
+    return batch > record->sequence ? DELETED : UNCHANGED;
 }
 
 /* The result of appending a record again. */

@@ -196,6 +196,19 @@ static void batch__survives_a_failed_write_and_sync_if_its_key_was_overwritten(
     assert_int_equal(goblin_stat(sim->store, keys.neighbour, NULL), GOBLIN_OK);
 }
 
+/* A batch's own delete is current, so it is appended again like the batch's put. */
+static void batch__with_a_delete_survives_a_failed_write_and_sync(struct gb_simstore *sim)
+{
+    const struct keys keys = open_store(sim);
+    put_buffered(sim, keys.changed);
+    put_buffered(sim, keys.neighbour);
+    assert_int_equal(goblin_sync(sim->store), GOBLIN_OK);
+    commit_pair(sim, keys.changed, true, keys.neighbour);
+    fail_write_and_sync_and_cut_power(sim, true);
+    assert_int_equal(goblin_stat(sim->store, keys.neighbour, NULL), GOBLIN_OK);
+    assert_int_equal(goblin_stat(sim->store, keys.changed, NULL), GOBLIN_MISS);
+}
+
 /* The store notices a lost delete by counting the segment's records. Those that the failed write
  * has stored after all must not make up for it. */
 static void delete__survives_a_failed_sync_behind_a_failed_write(struct gb_simstore *sim)
@@ -302,6 +315,7 @@ int main(void)
         SCENARIO(delete__survives_if_a_later_put_of_its_key_is_undone),
         SCENARIO(puts__survive_if_the_original_place_of_their_block_goes_bad),
         SCENARIO(batch__survives_a_failed_write_and_sync_if_its_key_was_overwritten),
+        SCENARIO(batch__with_a_delete_survives_a_failed_write_and_sync),
         SCENARIO(delete__survives_a_failed_sync_behind_a_failed_write),
         SCENARIO(full_store__recovers_from_a_failed_write_and_sync),
         SCENARIO(sync__fails_if_the_start_of_a_rescued_put_is_unreadable),
