@@ -167,7 +167,8 @@ def is_hung_up(node, *command, listener='redis'):
 
 def expect_no_sentinel(node):
     """go-redis and Jedis accept any address, and Lettuce asks the next Sentinel only after a failed handshake."""
-    until('a closed connection', lambda: is_hung_up(node, *QUESTION))
+    # A leader that steps down closes its data connections, so one of those would not show that it is cut off.
+    until('a closed connection', lambda: is_hung_up(node, *QUESTION, listener='redis-sentinel'))
     for command in QUESTION, ['SENTINEL', 'MASTERS'], ['SENTINEL', 'SENTINELS', 'mymaster'], ['HELLO', 3]:
         assert is_hung_up(node, *command), command
     for command in QUESTION, ['PING'], ['AUTH', 'secret'], ['INFO']:
