@@ -40,13 +40,6 @@ endfunction()
 # The longer a test may take, the earlier it begins, so that no core waits for the other at the end.
 set(unit_timeout_s 900)
 set(e2e_timeout_s 600)
-# These limits only end a test that hangs. The tests that fill the memory take about five times as
-# long under a sanitizer.
-if(GOBLIN_SANITIZE)
-    set(timeout_factor 3)
-else()
-    set(timeout_factor 1)
-endif()
 
 file(GLOB_RECURSE support CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/lib/*.c
     ${CMAKE_CURRENT_SOURCE_DIR}/sim/*.c ${CMAKE_CURRENT_SOURCE_DIR}/crash/*.c)
@@ -114,8 +107,7 @@ function(goblin_add_test test label timeout_s source)
     elseif(label MATCHES "unit|fuzz" AND NOT test MATCHES "simulator|model")
         set(cost 1)
     endif()
-    math(EXPR limit_s "${timeout_s} * ${timeout_factor}")
-    set_tests_properties(${test} PROPERTIES TIMEOUT ${limit_s} COST ${cost} LABELS "${labels}")
+    set_tests_properties(${test} PROPERTIES TIMEOUT ${timeout_s} COST ${cost} LABELS "${labels}")
     goblin_listed(alone alone ${test})
     if(alone AND GOBLIN_SANITIZE STREQUAL "thread")
         set_tests_properties(${test} PROPERTIES RUN_SERIAL TRUE)
