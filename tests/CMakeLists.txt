@@ -171,6 +171,7 @@ target_link_options(server_buffer_limit PRIVATE
 goblin_tests(unit/client/test_*.c client unit)
 goblin_tests(integration/test_*.c integration integration)
 target_link_options(integration_ordered_race PRIVATE LINKER:--wrap=gb_residency_acquire)
+target_link_options(integration_compaction_race PRIVATE LINKER:--wrap=gb_keymap_compact)
 target_link_options(integration_outbox_threads PRIVATE
     LINKER:--wrap=gb_send_ring_run,--wrap=io_uring_submit,--wrap=goblin_list_changes
     LINKER:--wrap=gb_limits_take_fixed)

@@ -95,6 +95,11 @@ uint64_t gb_keymap_allocated_bytes(const struct gb_keymap *map)
            gb_keypages_allocated_bytes(&map->tree.pages);
 }
 
+struct gb_keymap_size gb_keymap_measure(const struct gb_keymap *map)
+{
+    return (struct gb_keymap_size){gb_keymap_bytes(map), gb_keymap_allocated_bytes(map)};
+}
+
 /* ---- the map's lock -------------------------------------------------------------------------- */
 
 /* A sharer stores `sharers` and then loads `exclusive`, and lock_exclusive does the reverse. All
@@ -445,11 +450,14 @@ double gb_keymap_sample(struct gb_keymap *map, struct gb_rng *rng, struct gb_key
     return weight;
 }
 
-bool gb_keymap_compact(struct gb_keymap *map, struct gb_keybuf *cursor, uint32_t fill)
+bool gb_keymap_compact(struct gb_keymap *map, struct gb_keybuf *cursor, uint32_t fill,
+                       struct gb_keymap_step *step)
 {
     GB_ASSERT(fill > GB_KEYMAP_FULL / 2 && fill <= GB_KEYMAP_FULL);
     lock_exclusive(map);
+    step->before = gb_keymap_measure(map);
     bool more = gb_keymap_compact_locked(map, cursor, fill);
+    step->after = gb_keymap_measure(map);
     unlock_exclusive(map);
     return more;
 }

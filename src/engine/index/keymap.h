@@ -81,9 +81,24 @@ double gb_keymap_sample(struct gb_keymap *map, struct gb_rng *rng, struct gb_key
 /* A leaf's fill is given in sixteenths. */
 #define GB_KEYMAP_FULL 16u
 
+/* The results of gb_keymap_bytes and gb_keymap_allocated_bytes. */
+struct gb_keymap_size {
+    uint64_t bytes;
+    uint64_t allocated_bytes;
+};
+
+struct gb_keymap_size gb_keymap_measure(const struct gb_keymap *map);
+
+/* The sizes around one call of gb_keymap_compact. No writer has changed the map in between. */
+struct gb_keymap_step {
+    struct gb_keymap_size before;
+    struct gb_keymap_size after;
+};
+
 /* Compacts a few dozen leaves from the key in `cursor` on, to at most `fill`, and moves them to low
  * addresses. Advances the cursor. After the last leaves, empties it and returns false. */
-bool gb_keymap_compact(struct gb_keymap *map, struct gb_keybuf *cursor, uint32_t fill);
+bool gb_keymap_compact(struct gb_keymap *map, struct gb_keybuf *cursor, uint32_t fill,
+                       struct gb_keymap_step *step);
 
 /* ---- expiries ------------------------------------------------------------------------------- */
 

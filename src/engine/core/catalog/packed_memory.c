@@ -147,12 +147,15 @@ static uint64_t whole_limit(const struct goblin *store)
 
 /* Returns the size that counts against the limit. Free nodes in used pages count only beyond a
  * margin, because new nodes take them first. */
+static uint64_t counted_size(struct gb_keymap_size size)
+{
+    return gb_max(size.allocated_bytes,
+                  size.bytes - gb_memory_share(GB_MEMORY_TREE_MARGIN, size.bytes));
+}
+
 static uint64_t tree_size(const struct goblin *store)
 {
-    const struct gb_keymap *tree = store->packed->tree;
-    uint64_t bytes = gb_keymap_bytes(tree);
-    return gb_max(gb_keymap_allocated_bytes(tree),
-                  bytes - gb_memory_share(GB_MEMORY_TREE_MARGIN, bytes));
+    return counted_size(gb_keymap_measure(store->packed->tree));
 }
 
 /* Returns the expiry reserve for a tree of `tree_bytes`. Leaves are allocated in units of a fixed
@@ -287,21 +290,22 @@ static void compact_step(struct goblin *store)
 {
     struct gb_packed *packed = store->packed;
     struct gb_compaction *compaction = &packed->compaction;
-    uint64_t before = tree_size(store);
     /* Leaves of long keys differ in size. Filling one moves it, and leaves a gap that may be too
      * small for the next. Once that has cost memory, compact only leaves that are sparse. */
-    uint64_t old_bytes = gb_keymap_bytes(packed->tree);
-    uint64_t old_allocated = gb_keymap_allocated_bytes(packed->tree);
-    bool has_grown = compaction->added_bytes > compaction->freed_bytes + before / GROWTH_SHARE;
+    bool has_grown =
+        compaction->added_bytes > compaction->freed_bytes + tree_size(store) / GROWTH_SHARE;
     uint32_t fill = has_grown ? SPARSE_FILL : compaction->policy->fill;
-    bool more = gb_keymap_compact(packed->tree, &compaction->compact_cursor, fill);
-    uint64_t size = tree_size(store);
+    /* Sizes read here would include growth from writers, which can hide the whole gain. */
+    struct gb_keymap_step step;
+    bool more = gb_keymap_compact(packed->tree, &compaction->compact_cursor, fill, &step);
+    uint64_t before = counted_size(step.before);
+    uint64_t size = counted_size(step.after);
     compaction->freed_bytes += before - gb_min(before, size);
-    /* Concurrent writers add nodes too, so count only new pages that new nodes do not explain. */
-    uint64_t bytes = gb_keymap_bytes(packed->tree);
-    uint64_t allocated = gb_keymap_allocated_bytes(packed->tree);
-    uint64_t explained = old_bytes + allocated - gb_min(allocated, old_allocated);
-    compaction->added_bytes += bytes - gb_min(bytes, explained);
+    /* Count only new pages that new nodes do not explain. */
+    uint64_t allocated = step.after.allocated_bytes;
+    uint64_t explained =
+        step.before.bytes + allocated - gb_min(allocated, step.before.allocated_bytes);
+    compaction->added_bytes += step.after.bytes - gb_min(step.after.bytes, explained);
     if (more) {
         return;
     }

@@ -208,7 +208,7 @@ static void check_map(struct model *model)
 static void compact(struct gb_keymap *map, uint32_t fill)
 {
     struct gb_keybuf cursor = {.len = 0};
-    while (gb_keymap_compact(map, &cursor, fill)) {
+    while (gb_keymap_compact(map, &cursor, fill, &(struct gb_keymap_step){})) {
     }
 }
 
@@ -348,7 +348,7 @@ static void *run_owner(void *arg)
             gb_keymap_backward(model->map, model->members[at].key, 60, &owner->batch);
             check_order(&owner->batch, -1);
             (void)gb_keymap_sample(model->map, &rng, &sampled);
-            (void)gb_keymap_compact(model->map, &cursor, 14);
+            (void)gb_keymap_compact(model->map, &cursor, 14, &(struct gb_keymap_step){});
         }
     }
     return NULL;
