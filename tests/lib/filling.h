@@ -4,7 +4,7 @@
  * The memory plan (engine/core/memory/memory_plan.h) computes how a store divides its memory. From
  * it come the *capacity*, which is the number of objects that goblin_capacity predicts, and the
  * *advice*, which is the memory limit that an open with too little memory recommends. The callers
- * are test_memory_plan.c and test_memory_plan_grid.c.
+ * are test_memory_plan.c, test_memory_plan_grid.c and test_memory_plan_large.c.
  */
 #ifndef GB_TESTS_FILLING_H
 #define GB_TESTS_FILLING_H

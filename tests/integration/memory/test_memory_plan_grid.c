@@ -5,7 +5,7 @@
  * The memory plan (engine/core/memory/memory_plan.h) computes how a store divides its memory. From
  * it come the *capacity*, which is the number of objects that goblin_capacity predicts, and the
  * *advice*, which is the memory limit that an open with too little memory recommends. lib/filling.h
- * fills the stores and checks both figures.
+ * fills the stores and checks both figures. test_memory_plan_large.c has the largest layout.
  */
 #include "base/macros.h"
 #include "lib/filling.h"
@@ -13,7 +13,7 @@
 static void every_layout__fills_to_its_capacity_and_opens_as_advised(void **state)
 {
     const struct gb_filling_layout layouts[] = {
-        {8 * GB_MIB, 1}, {16 * GB_MIB, 16}, {32 * GB_MIB, 1}, {32 * GB_MIB, 16}, {130 * GB_MIB, 4}};
+        {8 * GB_MIB, 1}, {16 * GB_MIB, 16}, {32 * GB_MIB, 1}, {32 * GB_MIB, 16}};
     gb_filling_check_grid(*state, layouts, GB_ARRAY_LEN(layouts), &gb_filling_usual);
 }
 
