@@ -9,6 +9,7 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
+from clocks import preloading
 from launch import Server
 from nodes import (STEADY, Memcache, Node, Program, expect, free_ports, make_leader, settle,
                    start_steady, until)
@@ -31,8 +32,7 @@ EDITS = [
 
 
 def clock(ahead_s):
-    options = os.environ.get('ASAN_OPTIONS', '') + ':verify_asan_link_order=0'
-    return {'LD_PRELOAD': wrong_clock, 'WRONG_CLOCK_S': str(ahead_s), 'ASAN_OPTIONS': options}
+    return preloading(wrong_clock, WRONG_CLOCK_S=str(ahead_s))
 
 
 def found(name, count, election):

@@ -17,6 +17,7 @@ import select
 import signal
 import time
 
+from clocks import preloading, script_clock
 from nodes import STEADY, Node, Program, free_ports, make_leader, settle, start_steady, until
 from resp import MIB, Client, expect, expect_error, in_parallel, new_site
 from testbed import GOBLIN, WORK
@@ -63,23 +64,11 @@ def set_many(client, reader):
     return values
 
 
-def preloading(**variables):
-    options = os.environ.get('ASAN_OPTIONS', '') + ':verify_asan_link_order=0'
-    return {'LD_PRELOAD': wrong_clock, 'ASAN_OPTIONS': options, **variables}
-
-
-def script_clock(_node):
-    """A sanitizer slows the same script beyond the server's time limit, so there the limit's clock is stopped."""
-    if b'__sanitizer_' in pathlib.Path(GOBLIN).read_bytes():
-        return preloading(WRONG_CLOCK_STOPS_COARSE='1')
-    return None
-
-
 def test_transactions_are_bounded_by_bytes():
     nodes = [Node(program, n, f'{work}/large-{n}').configure(PORTS, 'redis', memory='256M') for n in (1, 2, 3)]
     for node in nodes:
         node.init(*(f'--member={other.id}={other.at("peer-listen")}' for other in nodes), '--size', '1G', '--memory', '256M')
-    start_steady(nodes, script_clock)
+    start_steady(nodes, lambda _: script_clock(GOBLIN, wrong_clock))
     leader, follower, absent = nodes
     absent.end(signal.SIGKILL)
     invalidate_a_tag(connect(leader), connect(follower))
@@ -129,7 +118,7 @@ def check_absolute_expiries(redis, step):
 
 
 def stepping_clock(step):
-    return preloading(WRONG_CLOCK_S='3600', WRONG_CLOCK_FILE=str(step))
+    return preloading(wrong_clock, WRONG_CLOCK_S='3600', WRONG_CLOCK_FILE=str(step))
 
 
 def test_absolute_expiries_on_a_node():

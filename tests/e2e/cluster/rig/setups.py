@@ -32,7 +32,7 @@ def dev_cluster(program, work, election=ELECTION):
 
 
 @contextlib.contextmanager
-def steady_cluster(program, work, size='1G', recorded=lambda node: node.at('grpc')):
+def steady_cluster(program, work, size='1G', recorded=lambda node: node.at('grpc'), environment=None):
     """Three ready nodes that hold no election, the leader first. recorded(node) is the gRPC address
     that the cluster names for a node."""
     ports = free_ports()
@@ -40,7 +40,7 @@ def steady_cluster(program, work, size='1G', recorded=lambda node: node.at('grpc
     members = [f'--member={node.id}={node.at("peer-listen")},{recorded(node)}' for node in nodes]
     for node in nodes:
         node.init(*members, '--size', size)
-    start_steady(nodes)
+    start_steady(nodes, lambda _: environment)
     yield nodes
     for node in nodes:  # a leader that ends last would wait for a successor
         if node.pid is not None:
