@@ -39,7 +39,8 @@
 #define PAUSE_MIN_MS 1000 /* a shorter pause is not worth a new request */
 #define CALL_MS      250  /* how long a reservation stays set aside */
 
-#define RUNNING_PER_RESERVED 7u /* the reserve is an eighth of all transfers */
+#define RUNNING_PER_RESERVED 7u  /* the reserve is an eighth of all transfers */
+#define HEADROOM_PARTS       16u /* a full queue leaves space for 1/16 more clients */
 
 /* ---- the share ------------------------------------------------------------------------------ */
 
@@ -67,11 +68,24 @@ static uint64_t pool_for_buffers(const struct gb_origin_share *share, uint64_t m
                            share->bytes[GB_ORIGIN_MEMORY_BUFFERS] + more_bytes);
 }
 
-/* Keeps the pool from shrinking below what the share needs. */
+/* Returns the smallest pool that holds 1/`parts` more clients, and the reserve of transfers. */
+static uint64_t pool_with_headroom(const struct gb_origin_share *share, unsigned parts)
+{
+    const uint64_t clients = share->bytes[GB_ORIGIN_MEMORY_CLIENTS] / parts * (parts + 1);
+    const uint64_t transfers = share->bytes[GB_ORIGIN_MEMORY_TRANSFERS] / RUNNING_PER_RESERVED *
+                               (RUNNING_PER_RESERVED + 1);
+    return gb_max(gb_shares_whole(GB_SHARE_ORIGIN, clients + transfers), pool_for(clients, 0));
+}
+
+/* Keeps the pool from shrinking below what the share needs. While entries wait, that includes the
+ * headroom that they have left for others: memory that is being returned cannot be borrowed. */
 static void hold_pool(const struct gb_origin_share *share, struct gb_loop *loop)
 {
-    atomic_store(&loop->limits->origin_pool_bytes,
-                 gb_max(needed_pool(share), pool_for_buffers(share, 0)));
+    uint64_t pool = gb_max(needed_pool(share), pool_for_buffers(share, 0));
+    if (atomic_load_explicit(&share->waiting, memory_order_relaxed) > 0) {
+        pool = gb_max(pool, pool_with_headroom(share, HEADROOM_PARTS));
+    }
+    atomic_store(&loop->limits->origin_pool_bytes, pool);
 }
 
 static void uncount_locked(struct gb_origin_share *share, struct gb_loop *loop,
@@ -652,17 +666,12 @@ static bool is_full(struct gb_origin_queue *queue, const struct gb_origin_queue_
     if (queue_entry->state != GB_ORIGIN_QUEUE_ENTRY_NEW) {
         return false;
     }
-    const unsigned parts = is_lane_empty(queue, queue_entry) ? 32 : 16;
+    const unsigned parts = is_lane_empty(queue, queue_entry) ? 2 * HEADROOM_PARTS : HEADROOM_PARTS;
     (void)pthread_mutex_lock(&share->lock);
     const unsigned count = share->clients + share->clients / parts;
-    const uint64_t clients = share->bytes[GB_ORIGIN_MEMORY_CLIENTS] / parts * (parts + 1);
-    const uint64_t transfers = share->bytes[GB_ORIGIN_MEMORY_TRANSFERS] / RUNNING_PER_RESERVED *
-                               (RUNNING_PER_RESERVED + 1);
+    const uint64_t pool = pool_with_headroom(share, parts);
     (void)pthread_mutex_unlock(&share->lock);
-    return count > clients_max(queue) ||
-           !gb_loop_grow_pool(
-               queue->loop,
-               gb_max(gb_shares_whole(GB_SHARE_ORIGIN, clients + transfers), pool_for(clients, 0)));
+    return count > clients_max(queue) || !gb_loop_grow_pool(queue->loop, pool);
 }
 
 /* Puts the queue entry at the end of its lane, unless it is refused. */

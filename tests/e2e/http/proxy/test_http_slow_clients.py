@@ -64,6 +64,13 @@ class Crowd(pages.Paged):
         self.size, self.lines = 64 * MIB, ["Cache-Control: no-store"]
         return self.admit(count, lambda number: f"GET {self.path}{number} HTTP/1.0\r\n\r\n")
 
+    def store_downloads(self):
+        """Leaves 200 clients with stored responses that they do not read."""
+        self.path, self.size = "/files/", MIB // 2
+        self.crowd(200, lambda number: f"GET {self.path}{number} HTTP/1.0\r\n\r\n")
+        self.until(lambda: self.arrived() == 200)
+        self.settle()
+
     def silence(self):
         """Makes the origin hold every request until the returned semaphore lets it pass."""
         turns = threading.Semaphore(0)
@@ -341,10 +348,24 @@ class SlowRouteOfManyClients(SlowRoute):
 class SlowRouteAfterStoredDownloads(SlowRoute):
     def setUp(self):
         super().setUp()
-        self.path, self.size = "/files/", MIB // 2
-        self.crowd(200, lambda number: f"GET {self.path}{number} HTTP/1.0\r\n\r\n")
-        self.until(lambda: self.arrived() == 200)
-        self.settle()
+        self.store_downloads()
+
+
+class FullQueue(Crowd):
+    more = *PATIENT, "--threads", "2"
+
+    def test_the_pool_keeps_the_memory_that_is_left_for_other_routes(self):
+        """Memory on its way back to the store cannot be borrowed, so another route would be refused meanwhile."""
+        self.store_downloads()
+        self.silence()
+        self.path = "/slow/"
+        self.assertTrue(self.refused(self.downloads(800)))
+        for first in 1000, 2000, 3000:
+            clients = self.admit(100, lambda number, first=first: f"GET {self.path}{first + number} HTTP/1.0\r\n\r\n")
+            self.assertTrue(self.refused(clients))
+            budget = self.metric("server_network_budget_bytes")
+            time.sleep(0.6)  # the pool shrinks after a quarter of a second
+            self.assertGreaterEqual(self.metric("server_network_budget_bytes"), budget)
 
 
 class ManyKeys(Crowd):
