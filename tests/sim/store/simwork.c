@@ -105,7 +105,7 @@ struct simstate simwork_draw_state(struct simrun *run)
         .meta_len = simrun_chance(run, 15) ? (uint32_t)simrun_below(run, GOBLIN_META_MAX + 1) : 0,
         .expires_ms = draw_expiry(run),
     };
-    run->space.needed_bytes += state.size;
+    run->space.needed_bytes += gb_max(state.size, 1); /* an empty value needs a record too */
     return state;
 }
 
