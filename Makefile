@@ -128,7 +128,8 @@ sim: need-test ## trace one run of the store simulator: make sim SEED=7
 soak: need-test ## fresh seeds: SEEDS (10,000) simulator runs, then every randomized test
 	@scripts/build dev goblin-sim
 	build/dev/tests/goblin-sim --seeds $(SEEDS)
-	$(SOAK) scripts/run-tests dev -L seeded
+	$(SOAK) scripts/run-tests dev -L seeded -E '^e2e_cluster_chaos$$'
+	$(SOAK) scripts/run-tests dev -R '^e2e_cluster_chaos$$' # alone, because it times each failover
 
 crash: need-test ## kill a loaded store KILLS (500) times and verify it each time; SEED= replays
 	@scripts/build dev goblin-crash goblin
