@@ -3,7 +3,8 @@
 The log line has two estimates: the number of objects whose keys fit in the memory, and the value
 size from which the disk fills before the memory does. The tests fill real servers until they evict
 or refuse an object, and compare. They cover both modes (a full cache evicts, and a full store
-refuses), both kinds of index, and several numbers of lanes, the parallel logs of a store.
+refuses), both kinds of index, and several numbers of lanes, the parallel logs of a store. The
+comparison for store mode is in test_capacity_store.py.
 
 A server with too little memory for its existing keys advises a higher limit. With that limit it
 must accept a new key. `site` is a temporary directory in which a test starts its servers.
@@ -20,7 +21,7 @@ from launch import Server, metric_in, until
 from resp import expect, new_site
 
 BATCH = 1000
-MODES, INDEXES = ("cache", "store"), ("hashed", "packed")
+INDEXES = "hashed", "packed"
 
 
 def logged(site):
@@ -44,10 +45,10 @@ def fill(site, value_bytes, mode="store"):
             return count
 
 
-def test_as_many_objects_fit_within_5_percent(site):
+def expect_estimates_within_5_percent(site, mode):
     errors = []
     layouts = ("16M", "1", "1"), ("32M", "2", "4"), ("48M", "16", "2"), ("80M", "4", "8")
-    for (memory, lanes, threads), mode, index in itertools.product(layouts, MODES, INDEXES):
+    for (memory, lanes, threads), index in itertools.product(layouts, INDEXES):
         site.start("--memory", memory, "--lanes", lanes, "--threads", threads, "--store-mode", mode, "--index", index,
                    size="1G")
         estimate, count = logged(site)[-1][0], fill(site, 1, mode)
@@ -56,6 +57,10 @@ def test_as_many_objects_fit_within_5_percent(site):
         site.process.stop()
         shutil.rmtree(site.directory + "/store")
     assert max(map(abs, errors)) <= 0.05
+
+
+def test_as_many_objects_fit_into_a_cache(site):
+    expect_estimates_within_5_percent(site, "cache")
 
 
 def test_the_advised_memory_takes_a_new_key(site):
