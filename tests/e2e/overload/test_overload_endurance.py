@@ -477,7 +477,9 @@ def expect_failure(words, check, *arguments):
 def tamper(run):
     """Changes the store without the ledger's knowledge."""
     ledger = run.ledger
-    serial, tag = ledger.next_serial(), next(key for key in ledger.acknowledged if key.startswith(TAG))
+    serial = ledger.next_serial()
+    # The load may have ended just after it invalidated every tag. A member of an absent tag is wrong too.
+    tag = next((key for key in ledger.acknowledged if key.startswith(TAG)), f"{TAG}absent")
     oldest = min((key for key, state in ledger.acknowledged.items() if key.startswith("redis/") and not state.expiry),
                  key=lambda key: ledger.state(key).value)
     ledger.acknowledge([*((key, assign(serial)) for key in ("lost", "stale", "kept")), ("expired", assign(serial, 1))])
