@@ -1,7 +1,7 @@
 """Tests that a server in store mode holds as many objects as it logs at its start.
 
 test_capacity.py explains the estimate, and makes the same comparison for a cache. Filling the
-stores takes about as long as all of that file's tests, so it is a test of its own.
+stores takes minutes under a sanitizer, so it is a test of its own.
 """
 from resp import new_site
 from test_capacity import expect_estimates_within_5_percent
