@@ -7,6 +7,10 @@
  * gets its protocol's refusal. If the protocol has none, the acceptor waits in the queue of
  * retry.h, and the client waits in the kernel's backlog. Both outcomes are logged.
  *
+ * The wait for capacity begins again with each client that is admitted, so that a burst is not
+ * refused while the backlog moves. But slots may return so slowly that the last client would wait
+ * for minutes. So a client's own wait, counted from its connect, is limited too.
+ *
  * A connection takes its reservation here, so a socket in transit to another loop is already
  * charged. It is counted only after accept() has returned it: a slot reserved for an accept() that
  * finds no client would stop another loop below the limit. Two loops may therefore accept for the
@@ -22,6 +26,7 @@
 #include <unistd.h>
 
 #include "base/assert.h"
+#include "base/bits.h"
 #include "base/macros.h"
 #include "server/loop/buffer_limit.h"
 #include "server/loop/listen.h"
@@ -29,6 +34,7 @@
 #include "server/loop/loop_internal.h"
 #include "server/loop/protocol.h"
 #include "server/util/metrics.h"
+#include "server/util/tcp_state.h"
 
 #define ACCEPTS_PER_ITERATION 16
 /* Nothing reports the end of an error or a free descriptor, so those are tried again after a delay.
@@ -37,6 +43,9 @@
 #define RETRY_SOON_MS         1
 #define CAPACITY_WAIT_MS      64   /* longest wait for connections to age or close */
 #define PEAK_WAIT_MS          1000 /* longest wait for requests to return their memory */
+/* Longest wait for lent slots, which come back when the transfers have had their reviews
+ * (buffer_limit.h). A client that has been in the backlog this long begins no shorter wait. */
+#define LONG_WAIT_MS          (INT64_C(3) * GB_BUFFER_LIMIT_PERIOD_MS)
 #define REFUSING_MS           10000
 #define REFUSAL_PAUSE_MS      8
 #define REFUSAL_ACK_MS        1000 /* time for a refused client to acknowledge a packet */
@@ -245,14 +254,32 @@ static int64_t capacity_wait_ms(const struct gb_acceptor *acceptor, enum gb_limi
         gb_limits_is_at_peak(acceptor->loop->limits, acceptor->reservation_bytes)) {
         return PEAK_WAIT_MS;
     }
-    /* Lent slots come back when the transfers have had their reviews (buffer_limit.h). */
     if (awaits_lent_slots(acceptor, limit)) {
-        return (int64_t)3 * GB_BUFFER_LIMIT_PERIOD_MS;
+        return LONG_WAIT_MS;
     }
     /* Wait for idle connections to age. Also wait before refusing an HTTP or gRPC client, so that
      * the loops can notice clients that have disconnected. */
     bool is_http = acceptor->listener->protocol->refuse != NULL;
     return capacity == GB_CAPACITY_AGING || is_http ? CAPACITY_WAIT_MS : 0;
+}
+
+/* Returns how much longer the next client may wait for capacity. That is 0 or less once the backlog
+ * has stood still for capacity_wait_ms, or the client has been connected for too long. */
+static int64_t wait_left_ms(const struct gb_acceptor *acceptor, enum gb_limits_kind limit,
+                            enum gb_capacity capacity)
+{
+    const int64_t wait_ms = capacity_wait_ms(acceptor, limit, capacity);
+    int64_t left_ms = wait_ms;
+    if (acceptor->limit_since_ms != 0) {
+        left_ms -= (int64_t)uv_now(&acceptor->loop->uv) - acceptor->limit_since_ms;
+    }
+    struct gb_tcp_state client;
+    if (left_ms <= 0 || acceptor->pending_fd < 0 ||
+        !gb_tcp_state_read(&client, acceptor->pending_fd)) {
+        return left_ms;
+    }
+    const int64_t own_left_ms = (int64_t)gb_max((uint64_t)wait_ms, LONG_WAIT_MS) - client.quiet_ms;
+    return own_left_ms < left_ms ? own_left_ms : left_ms;
 }
 
 /* Tries to free capacity for a waiting client. Returns GB_CAPACITY_FREED, GB_CAPACITY_NONE, or
@@ -261,17 +288,15 @@ static enum gb_capacity try_free_capacity(struct gb_acceptor *acceptor, enum gb_
 {
     int64_t now_ms = (int64_t)uv_now(&acceptor->loop->uv);
     /* No connection is evicted for a slot that is about to come back. */
-    const int64_t waited_ms = acceptor->limit_since_ms != 0 ? now_ms - acceptor->limit_since_ms : 0;
-    const bool waits = awaits_lent_slots(acceptor, limit) &&
-                       waited_ms < capacity_wait_ms(acceptor, limit, GB_CAPACITY_NONE);
+    const bool waits =
+        awaits_lent_slots(acceptor, limit) && wait_left_ms(acceptor, limit, GB_CAPACITY_NONE) > 0;
     enum gb_capacity capacity =
         waits ? GB_CAPACITY_NONE : gb_loop_free_capacity(acceptor->loop, limit);
     if (capacity == GB_CAPACITY_AGING || capacity == GB_CAPACITY_NONE) {
-        /* The clients in the backlog share one wait; it restarts when the backlog is empty. */
+        /* The clients in the backlog share this wait, until one is admitted or none is left. */
         acceptor->limit_since_ms =
             acceptor->limit_since_ms != 0 ? acceptor->limit_since_ms : now_ms;
-        const int64_t left_ms =
-            acceptor->limit_since_ms + capacity_wait_ms(acceptor, limit, capacity) - now_ms;
+        const int64_t left_ms = wait_left_ms(acceptor, limit, capacity);
         int64_t due_ms = capacity == GB_CAPACITY_AGING ? gb_loop_aging_ms(acceptor->loop) : left_ms;
         due_ms = left_ms > 0 && left_ms < due_ms ? left_ms : due_ms;
         if (due_ms > 0) {

@@ -35,6 +35,7 @@ bool gb_tcp_state_read(struct gb_tcp_state *state, int fd)
         .own_packet_bytes = info->tcpi_snd_mss,
         .round_trip_us = info->tcpi_rtt,
         .timeouts = info->tcpi_retransmits,
+        .quiet_ms = info->tcpi_last_data_sent,
     };
     return rc == 0;
 }

@@ -22,6 +22,7 @@ struct gb_tcp_state {
     uint32_t own_packet_bytes;
     uint32_t round_trip_us;
     uint32_t timeouts; /* how often the oldest unacknowledged packet has timed out */
+    uint32_t quiet_ms; /* since this end last sent data, or else since the handshake */
 };
 
 /* Fills in `state`. Returns false if `fd` is not a TCP socket; the windows are then unknown, and

@@ -326,6 +326,26 @@ def a_full_port_refuses_and_leaves_the_others(*limit):
             s.close()
 
 
+def test_a_trickle_of_free_slots_keeps_nobody_in_the_backlog():
+    """One slot is left, and each client keeps it until it is evicted 50 ms later. To serve them all in
+    turn would take 20 s, so most must be refused instead."""
+    with serve("--connections", "60", "--threads", "1") as server, contextlib.ExitStack() as stack:
+        held = []
+        fill_http_port(server, server.http, held)
+        for s in held:
+            stack.enter_context(s)
+        held[0].sendall(b"x")
+        assert response(held[0]).status == 201
+        until(lambda: server.ask("GET", "/0").status == 200, "the free slot")
+        crowd = []
+        for _ in range(400):
+            crowd.append(stack.enter_context(server.connect(server.http)))
+            crowd[-1].sendall(head("GET", "/0"))
+        statuses = [response(s).status for s in crowd]
+        assert set(statuses) == {200, 503}, set(statuses)
+        assert statuses.count(200) < len(crowd) // 2, statuses.count(200)
+
+
 def test_a_refusal_names_its_resource():
     for resource_name, options in ((b"connections", ("--connections", "60")),
                                    (b"memory", ("--network-memory", "1M", "--threads", "1")),
