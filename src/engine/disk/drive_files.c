@@ -44,9 +44,7 @@ bool gb_drive_parse_segment_name(const struct gb_drive *drive, const char *name,
     return strcmp(name, canonical) == 0;
 }
 
-/* Returns 0 if the directory holds the same superblock file that the drive has open; -ENOENT if it
- * holds none or another; or some other error. */
-static int check_mounted(const struct gb_drive *drive)
+int gb_drive_check_mounted(const struct gb_drive *drive)
 {
     const struct gb_io_ops *ops = drive->io->ops;
     char path[PATH_MAX];
@@ -74,14 +72,14 @@ static int create_if_mounted(const struct gb_drive *drive, const char *path, uns
                              struct gb_file **out)
 {
     struct gb_file *file = NULL;
-    int rc = check_mounted(drive);
+    int rc = gb_drive_check_mounted(drive);
     if (rc >= 0) {
         rc = drive->io->ops->file_open(drive->io, path, flags, &file);
     }
     if (rc < 0) {
         return rc;
     }
-    rc = check_mounted(drive);
+    rc = gb_drive_check_mounted(drive);
     if (rc < 0) {
         drive->io->ops->file_close(file);
         return rc;

@@ -42,4 +42,8 @@ static inline const struct gb_drive *gb_drives_first_present(const struct gb_dri
     return drives;
 }
 
+/* Returns 0 if the directory holds the same superblock file that the drive has open; -ENOENT if it
+ * holds none or another; or some other error. */
+int gb_drive_check_mounted(const struct gb_drive *drive);
+
 #endif

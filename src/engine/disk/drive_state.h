@@ -59,17 +59,18 @@ struct gb_drive {
     struct gb_alignment alignment;
     /* Segment files are opened for direct I/O. */
     bool direct;
-    bool read_only;      /* files are opened read-only */
-    bool full;           /* the last new file did not fit; retried when a file is needed (S) */
-    int reported_error;  /* the error that gb_segments_prepare last reported; 0: none (S) */
-    int create_error;    /* from creating the last file; 0: none, or out of space (S) */
-    bool full_reported;  /* gb_segments_prepare has reported `full` (S) */
-    uint64_t writes;     /* superblock writes, of one block each, not yet added to the counters */
-    uint64_t syncs;      /* superblock syncs not yet added to the counters */
-    uint64_t read_bytes; /* size of the one superblock read at open */
-    uint32_t parked;     /* number of parked slots; owned by the cleaner */
-    unsigned failures;   /* segments that failed with a device error (S) */
-    bool retired;        /* too many failures: not written until a health probe passes (S) */
+    bool read_only;       /* files are opened read-only */
+    bool full;            /* the last new file did not fit; retried when a file is needed (S) */
+    int reported_error;   /* the error that gb_segments_prepare last reported; 0: none (S) */
+    int create_error;     /* from creating the last file; 0: none, or out of space (S) */
+    bool directory_fails; /* `create_error` was not specific to that file (S) */
+    bool full_reported;   /* gb_segments_prepare has reported `full` (S) */
+    uint64_t writes;      /* superblock writes, of one block each, not yet added to the counters */
+    uint64_t syncs;       /* superblock syncs not yet added to the counters */
+    uint64_t read_bytes;  /* size of the one superblock read at open */
+    uint32_t parked;      /* number of parked slots; owned by the cleaner */
+    unsigned failures;    /* segments that failed with a device error (S) */
+    bool retired;         /* too many failures: not written until a health probe passes (S) */
     uint32_t reinstatements; /* calls of gb_segments_reinstate_drive (S) */
     /* Serial number of the newest segment file. The files that existed at open all have number
      * 1. */

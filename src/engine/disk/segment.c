@@ -223,10 +223,12 @@ static uint32_t count_ready_locked(const struct gb_segments *segments)
 static int on_create_failed(struct gb_segments *segments, struct gb_segment *segment, int error)
 {
     bool no_space = gb_error_is_no_space(error);
+    struct gb_drive *drive = &segments->drives[segment->drive];
+    const bool directory_fails = !gb_error_is_resource(error) && gb_drive_check_mounted(drive) < 0;
     (void)pthread_mutex_lock(&segments->lock);
     GB_DEV_ASSERT(segment->status == GB_SEGMENT_PREPARING || segment->status == GB_SEGMENT_OPEN);
     bool was_free = segment->status == GB_SEGMENT_PREPARING;
-    struct gb_drive *drive = &segments->drives[segment->drive];
+    drive->directory_fails = directory_fails;
     bool reported = no_space ? drive->full_reported : was_free && drive->reported_error == error;
     drive->reported_error = was_free ? error : drive->reported_error;
     drive->create_error = no_space ? 0 : error;
@@ -266,6 +268,7 @@ static void on_file_created(struct gb_segments *segments, struct gb_segment *seg
     drive->full_reported = false;
     drive->reported_error = 0;
     drive->create_error = 0;
+    drive->directory_fails = false;
     end_preparing_locked(segments, segment);
     (void)pthread_mutex_unlock(&segments->lock);
 }

@@ -378,6 +378,51 @@ static void read_outage__of_one_drive_makes_a_cache_evict_nothing(void **state)
     assert_int_equal(gb_simstore_stats(sim).left_disk, 0);
 }
 
+/* Fills a new cache until it needs a file. Most of its disk is then still unused. */
+static void directory_outage__makes_a_cache_evict_nothing(void **state)
+{
+    static const int errors[] = {-EIO, -ENOENT, -EMFILE};
+    struct gb_simstore *sim = *state;
+    sim->options.size_bytes = 64 * GB_MIB;
+    gb_simstore_open(sim);
+    uint64_t count = 0;
+    for (unsigned i = 0; i < sizeof(errors) / sizeof(errors[0]); i++) {
+        simdisk_outage(sim->disk, NAMES, errors[i]);
+        for (unsigned failures = 0; failures < 200;) {
+            const int rc = gb_simstore_try_put(sim, count, SIZE, count, GOBLIN_DURABILITY_WRITTEN);
+            if (rc == GOBLIN_OK) {
+                count++;
+            } else {
+                assert_int_equal(rc, errors[i]);
+                failures++;
+                sim->now_ms += 5;
+                gb_maintenance_tick(sim->store);
+            }
+            assert_int_equal(gb_simstore_stats(sim).left_disk, 0);
+        }
+        simdisk_outage(sim->disk, 0, 0);
+        recover(sim);
+    }
+    for (uint64_t number = 0; number < count; number++) {
+        gb_simstore_expect(sim, number, SIZE, number);
+    }
+}
+
+static void one_file_that_cannot_be_created__lets_a_cache_evict(void **state)
+{
+    struct gb_simstore *sim = *state;
+    gb_simstore_open(sim);
+    char path[64];
+    const struct gb_segments *segments = &sim->store->segments;
+    assert_int_equal(gb_segment_path(segments, segments->count - 1, path, sizeof(path)), 0);
+    assert_int_equal(sim->disk->ops->make_dir(sim->disk, path), 0);
+    for (unsigned i = 0; i < 2000; i++) {
+        gb_simstore_put(sim, i, SIZE);
+        sim->now_ms += 20;
+    }
+    assert_true(gb_simstore_stats(sim).left_disk > 0);
+}
+
 static void count_line(void *arg, enum goblin_log_level level, const char *line)
 {
     (void)level;
@@ -463,6 +508,8 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(failed_sync__is_not_repeated_over_lost_writes),
         GB_ON_A_SIMULATED_DISK(failed_sync__is_repaired_in_place_under_an_idle_stream),
         GB_ON_A_SIMULATED_DISK(read_outage__of_one_drive_makes_a_cache_evict_nothing),
+        GB_ON_A_SIMULATED_DISK(directory_outage__makes_a_cache_evict_nothing),
+        GB_ON_A_SIMULATED_DISK(one_file_that_cannot_be_created__lets_a_cache_evict),
         GB_ON_A_SIMULATED_DISK(recurring_errors__do_not_flood_the_log),
         GB_ON_A_SIMULATED_DISK(write_outage__ends_only_once_the_drive_can_be_read_too),
         GB_ON_A_SIMULATED_DISK(
