@@ -188,6 +188,12 @@ uint32_t gb_batches_known_members(const struct goblin *store, const struct gb_re
     return (uint32_t)gb_max(reject->members, 2);
 }
 
+bool gb_batches_is_orphan(const struct goblin *store, const struct gb_record *record)
+{
+    const struct gb_reject *reject = gb_rejects_find(&store->batches.rejects, record->link);
+    return reject != NULL && reject->is_orphan;
+}
+
 bool gb_batches_is_ordinary(const struct goblin *store, const struct gb_record *record)
 {
     return !gb_record_is_member(record) || (record->link <= store->batches.known &&
@@ -361,9 +367,12 @@ static int collect_rejects(struct goblin *store, bool lossy, struct gb_rejects *
                       rejects->list[rejects->count - 1].batch < batch_count.batch);
         /* A record that is alone may be the first of an ordered batch, and not give the size. */
         const uint32_t members = batch_count.found > 1 ? batch_count.members : 1;
+        const bool is_orphan =
+            batch_count.found == batch_count.members && !has_predecessor(store, &batch_count);
         rc = gb_rejects_reserve(rejects);
         if (rc == 0) {
-            rejects->list[rejects->count++] = (struct gb_reject){batch_count.batch, drops, members};
+            rejects->list[rejects->count++] =
+                (struct gb_reject){batch_count.batch, drops, members, is_orphan};
         }
         /* Queue the VOID records even if one was found: the other lanes may have had no space for
          * theirs. */

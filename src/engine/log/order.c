@@ -102,6 +102,7 @@ uint64_t gb_order_commit(struct gb_lane *lane, struct gb_append *append, uint64_
     }
     gb_batches_appended(store, sequence, 1);
     if (gb_pending_is_required(store, gb_order_protection(store, durability))) {
+        gb_pending_add_ordered(lane, sequence);
         gb_pending_add(lane, append->key, append->record.key_len, sequence, append->nowait);
         if (gb_write_through_is_on(lane)) {
             gb_write_through_note_unprotected(lane);
@@ -109,6 +110,20 @@ uint64_t gb_order_commit(struct gb_lane *lane, struct gb_append *append, uint64_
     }
     gb_order_advance(store, sequence);
     return serial;
+}
+
+/* Writes or syncs all ordered changes so far, and so takes them out of the listed range
+ * (pending.h). Returns 0 or an error. */
+static int await_drive(struct goblin *store, enum goblin_durability durability)
+{
+    struct gb_batches *batches = &store->batches;
+    const uint64_t last = atomic_load(&batches->last_ordered);
+    const int rc = gb_batches_make_durable(store, durability);
+    uint64_t awaited = atomic_load(&batches->last_awaited);
+    while (rc >= 0 && awaited < last &&
+           !atomic_compare_exchange_weak(&batches->last_awaited, &awaited, last)) {
+    }
+    return rc;
 }
 
 /* Makes the predecessors as safe as the change, before the change is acknowledged. They may be in
@@ -122,7 +137,7 @@ int gb_order_finish(struct goblin *store, enum goblin_durability durability, boo
         durability = GOBLIN_DURABILITY_WRITTEN;
     }
     if (gb_put_durability(store, durability) > GOBLIN_DURABILITY_NONE) {
-        const int rc = gb_batches_make_durable(store, durability);
+        const int rc = await_drive(store, durability);
         if (rc < 0 || !gb_saved_order_is_behind(store)) {
             return rc;
         }

@@ -14,6 +14,10 @@
  * `kill_safe`, the records themselves are saved instead (shadows.h). If the file cannot be written,
  * changes wait for the drive (write_through.h).
  *
+ * An ordered change (order.h) is lost with its predecessor, which may stay buffered in another lane
+ * long after the change's own entry has been overwritten. So the file also has the *listed range*:
+ * the ordered changes since the last one that waited for the drive.
+ *
  * Invariants: An entry is never removed; its sequence shows whether it still matters. Entries reach
  * the file in order. Before the entry of an unwritten record is overwritten, the lane sets its
  * *overflow mark*, which makes recovery drop all objects.
@@ -64,7 +68,11 @@ void gb_pending_write_deferred(struct gb_lane *lane);
 void gb_pending_add(struct gb_lane *lane, const void *key, size_t key_len, uint64_t sequence,
                     bool nowait);
 
-/* Likewise for an eviction that the watermark cannot describe. */
+/* Extends the listed range to the ordered batch. Call it under the order lock, before gb_pending_add
+ * for a member of the batch in this lane. */
+void gb_pending_add_ordered(struct gb_lane *lane, uint64_t batch);
+
+/* Like gb_pending_add, for an eviction that the watermark cannot describe. */
 void gb_pending_add_eviction(struct gb_lane *lane, struct goblin_slice key, uint64_t sequence,
                              bool has_tombstone);
 

@@ -522,6 +522,9 @@ static int write_members(struct gb_batch *batch)
         return rc;
     }
     gb_batches_appended(store, first, batch->count);
+    if (batch->buffered && batch->is_ordered) {
+        gb_pending_add_ordered(batch->members[0].lane, first);
+    }
     for (uint32_t i = 0; batch->buffered && i < batch->count; i++) {
         const struct gb_batch_member *member = &batch->members[i];
         gb_pending_add(member->lane, member->change->key.data, gb_batch_key_len(member), first + i,

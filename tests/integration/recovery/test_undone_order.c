@@ -1,9 +1,9 @@
 /*
- * Tests which objects a cache drops when a power cut undoes an ordered batch.
+ * Tests which objects a cache drops when a crash undoes an ordered batch.
  *
- * A cache drops the keys of an undone batch if its change list (the file PENDING) names the batch,
- * that is, has a sequence within the batch's range. The first record of an ordered batch does not
- * give the size of that range.
+ * A cache drops the keys of an undone batch if its change list (the file PENDING) names the batch.
+ * Two things make that harder for an ordered batch. Its first record does not give its size. And it
+ * can be undone long after it was written, when its entries in the list have been overwritten.
  */
 #include <goblin/batch.h>
 
@@ -73,10 +73,130 @@ static void first_key__is_not_dropped_for_a_later_change_of_another_key(void **s
     assert_true(undone > 0);
 }
 
+/* The ordered change to a key that has a synced value. */
+enum change { PUT, DELETE, BATCH, NOWAIT_PUT, CHANGES };
+
+static void change_in_order(struct gb_simstore *sim, uint64_t number, enum change change,
+                            enum goblin_durability durability)
+{
+    const struct goblin_put_options options = {
+        .condition = GOBLIN_IN_ORDER, .durability = durability, .nowait = change == NOWAIT_PUT};
+    struct gb_key keys[2];
+    const struct goblin_slice key = gb_key_at(&keys[0], number);
+    if (change == DELETE) {
+        assert_int_equal(goblin_delete(sim->store, key, &options), GOBLIN_OK);
+    } else if (change == BATCH) {
+        struct goblin_change changes[2] = {
+            {.key = gb_key_at(&keys[1], number_in_lane(sim, 0, number + 1)), .options = &options},
+            {.key = key},
+        };
+        assert_int_equal(goblin_batch_commit(sim->store, changes, 2, durability, NULL), GOBLIN_OK);
+    } else {
+        assert_int_equal(goblin_put(sim->store, key, GOBLIN_LITERAL("new"), &options, NULL),
+                         GOBLIN_OK);
+        assert_int_equal(goblin_list_changes(sim->store, false), GOBLIN_OK);
+    }
+}
+
+/* Overwrites every entry of the first lane's ring. Returns the number of the key that it used. */
+static uint64_t wrap_first_ring(struct gb_simstore *sim)
+{
+    const uint64_t number = number_in_lane(sim, 0, 1000);
+    for (uint32_t i = 0; i < sim->store->pending.ring + 2; i++) {
+        gb_simstore_put(sim, number, 100);
+    }
+    return number;
+}
+
+/* Opens a store with a change list, in which both lanes have a segment. Returns the number of a key
+ * in the first lane that has a synced value. */
+static uint64_t open_with_synced_key(struct gb_simstore *sim, enum goblin_mode mode)
+{
+    sim->options.mode = mode;
+    sim->options.never_stale = mode != GOBLIN_MODE_CACHE;
+    gb_simstore_open(sim);
+    const uint64_t number = number_in_lane(sim, 0, 0);
+    gb_simstore_put(sim, number, 100);
+    gb_simstore_put(sim, number_in_lane(sim, 1, 500), 100);
+    assert_int_equal(goblin_sync(sim->store), GOBLIN_OK);
+    return number;
+}
+
+static void kill_with_buffered_predecessor(struct gb_simstore *sim, enum goblin_mode mode,
+                                           enum change change)
+{
+    sim->options.defer_listing = change == NOWAIT_PUT;
+    const uint64_t number = open_with_synced_key(sim, mode);
+    const uint64_t predecessor = number_in_lane(sim, 1, 0);
+    change_in_order(sim, predecessor, PUT, GOBLIN_DURABILITY_NONE);
+    change_in_order(sim, number, change, GOBLIN_DURABILITY_NONE);
+    (void)wrap_first_ring(sim);
+    for (unsigned kill = 0; kill < 2; kill++) {
+        gb_simstore_crash(sim);
+        assert_false(gb_simstore_has(sim, predecessor));
+        assert_false(gb_simstore_has(sim, number));
+        assert_true(gb_simstore_has(sim, number_in_lane(sim, 1, 500)));
+    }
+}
+
+static void kill__brings_back_no_older_value_after_the_ring_has_wrapped(void **state)
+{
+    (void)state;
+    static const enum goblin_mode modes[] = {GOBLIN_MODE_CACHE, GOBLIN_MODE_STORE};
+    for (unsigned i = 0; i < 2 * CHANGES; i++) {
+        void *fixture = NULL;
+        assert_int_equal(gb_simstore_setup(&fixture), 0);
+        kill_with_buffered_predecessor(fixture, modes[i % 2], (enum change)(i / 2));
+        assert_int_equal(gb_simstore_teardown(&fixture), 0);
+    }
+}
+
+/* A `written` change lies between two buffered ones. Returns whether the power cut has undone it. */
+static bool cut_power_after_written_change(struct gb_simstore *sim)
+{
+    const uint64_t number = open_with_synced_key(sim, GOBLIN_MODE_STORE);
+    const uint64_t predecessor = number_in_lane(sim, 1, 0);
+    change_in_order(sim, predecessor, PUT, GOBLIN_DURABILITY_NONE);
+    change_in_order(sim, number, PUT, GOBLIN_DURABILITY_WRITTEN);
+    change_in_order(sim, wrap_first_ring(sim), PUT, GOBLIN_DURABILITY_NONE);
+    struct gb_lane *lane = &sim->store->lanes[0];
+    assert_int_equal(gb_lane_synced(lane, gb_lane_serial(lane)), 0);
+    assert_int_equal(sim->disk->ops->file_sync(sim->store->pending.file), 0);
+    simdisk_power_cut(sim->disk);
+    gb_simstore_crash(sim);
+    assert_true(gb_simstore_has(sim, number));
+    const bool is_undone = !gb_simstore_has(sim, predecessor);
+    /* The listed range of the next run must not reach back to it either. */
+    change_in_order(sim, number_in_lane(sim, 0, 2000), PUT, GOBLIN_DURABILITY_NONE);
+    gb_simstore_crash(sim);
+    assert_true(gb_simstore_has(sim, number));
+    return is_undone;
+}
+
+static void power_cut__keeps_the_older_value_of_a_written_change(void **state)
+{
+    (void)state;
+    unsigned undone = 0;
+    for (uint64_t seed = 1; seed <= 10; seed++) {
+        void *fixture = NULL;
+        assert_int_equal(gb_simstore_setup(&fixture), 0);
+        struct gb_simstore *sim = fixture;
+        sim->disk->ops->destroy(sim->disk);
+        sim->disk = simdisk_create(seed);
+        if (cut_power_after_written_change(sim)) {
+            undone++;
+        }
+        assert_int_equal(gb_simstore_teardown(&fixture), 0);
+    }
+    assert_true(undone > 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(first_key__is_not_dropped_for_a_later_change_of_another_key),
+        cmocka_unit_test(kill__brings_back_no_older_value_after_the_ring_has_wrapped),
+        cmocka_unit_test(power_cut__keeps_the_older_value_of_a_written_change),
     };
     return gb_fixture_run("undone_order", tests);
 }
