@@ -445,6 +445,14 @@ def test_the_algebra_of_many_sets_is_right_through_the_spool(site):
     expect_error(redis("SUNION", *sets, "text"), "WRONGTYPE")
 
 
+def test_a_growing_collection_does_not_read_back_all_that_it_writes(site):
+    redis, members = site.start("--memory", "256M", size="1G"), names(40000)
+    for at in range(0, len(members), 64):
+        expect(redis("ZADD", "z", *(word for i in range(at, at + 64) for word in (i, members[i]))), 64)
+    assert metric(site, "device_read_bytes_total") < metric(site, "device_write_bytes_total") * 3 / 4
+    expect(redis("ZRANGE", "z", 0, -1), members)
+
+
 def test_the_popular_places_of_a_table_beyond_the_memory_stay_in_ram(site):
     redis, members = site.start("--memory", "64M", size="1G"), [b"%0400d" % i for i in range(100000)]
     for at in range(0, len(members), 20000):

@@ -167,7 +167,7 @@ struct gb_new_level {
     struct gb_large *large;
     uint32_t first;
     struct gb_level_header header; /* as planned; the write corrects its sections */
-    unsigned char *bytes;          /* receives the level if there is no sink */
+    unsigned char *bytes;          /* receives the level too; may be NULL if there is a sink */
 };
 
 /* Writes the struct gb_new_level in `new_level` to `sink`, which may be NULL. Returns 0 or an

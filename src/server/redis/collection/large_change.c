@@ -244,6 +244,29 @@ static uint32_t choose_padded_size(const struct gb_large *large, enum gb_txn_par
     return (uint32_t)gb_min(wanted, may_grow ? GB_LARGE_PADDED_MAX_BYTES : large->padded_size);
 }
 
+/* Writes the table of the struct gb_new_level in part->arg. The next changes will search a small
+ * table that lies on top of others, and soon merge it again. So if memory allows, the table also
+ * goes to the block cache, and need not be read back. A shorter one is left to the engine's RAM. */
+static int write_table(const struct gb_txn_new_part *part, struct gb_level *table)
+{
+    struct gb_txn *txn = table->call->txn;
+    struct gb_new_level *level = part->arg;
+    const bool is_needed_soon = level->first > 0 && part->size > GB_LEVEL_READ_BYTES &&
+                                part->size <= GB_LEVEL_SMALL_TABLE_BYTES;
+    if (is_needed_soon && gb_txn_require(txn, GB_TXN_ON_WORKER) &&
+        gb_txn_try_reserve(txn, part->size + part->fill_bytes + GB_KIB)) {
+        level->bytes = gb_txn_alloc(txn, NULL, part->size);
+    }
+    const int rc = gb_txn_write_part(txn, table->owner, part, &table->part);
+    table->header = level->header;
+    table->header.slot = table->part.slot;
+    if (rc >= 0 && level->bytes != NULL) {
+        gb_level_remember(table, level->bytes);
+    }
+    gb_txn_free(txn, level->bytes);
+    return rc;
+}
+
 /* Replaces the levels from `first` up by a table and an empty journal. Returns an error if the
  * store refuses the table. */
 static int merge_into_table(struct gb_large *large, uint32_t first, enum gb_txn_part_effect effect)
@@ -264,12 +287,10 @@ static int merge_into_table(struct gb_large *large, uint32_t first, enum gb_txn_
         .arg = &level,
         .fill_bytes = gb_min(level.header.size, (large->tables - first + 2) * GB_LEVEL_READ_BYTES)};
     struct gb_level table = {.call = large->call, .owner = large->key->handle};
-    int rc = gb_txn_write_part(large->call->txn, table.owner, &part, &table.part);
+    int rc = write_table(&part, &table);
     if (rc < 0) {
         return rc;
     }
-    table.header = level.header;
-    table.header.slot = table.part.slot;
     if (table.part.info.resident < table.header.size && table.header.size <= GB_LEVEL_READ_BYTES) {
         /* With the table in RAM, the next command needs no worker thread. */
         gb_txn_warm_part(large->call->txn, table.owner, &table.part);

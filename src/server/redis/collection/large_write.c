@@ -55,7 +55,7 @@ struct gb_level_header gb_large_plan_level(const struct gb_large *large, uint32_
 }
 
 struct level_output {
-    const struct gb_txn_sink *sink; /* takes the output; NULL: it goes to `bytes` */
+    const struct gb_txn_sink *sink; /* this and `bytes` take the output, unless they are NULL */
     unsigned char *bytes;
     size_t left; /* of the planned size */
     int error;
@@ -72,13 +72,16 @@ static inline void emit(void *arg, struct goblin_slice bytes)
     }
     if (bytes.len > output->left) {
         output->error = GOBLIN_ECORRUPT; /* the stored totals are wrong */
-    } else if (output->sink != NULL) {
+        return;
+    }
+    if (output->sink != NULL) {
         int rc = output->sink->write(output->sink->arg, bytes.data, bytes.len);
         output->error = rc < 0 ? rc : 0;
-    } else {
+    }
+    if (output->bytes != NULL) {
         output->bytes = mempcpy(output->bytes, bytes.data, bytes.len);
     }
-    output->left -= gb_min(bytes.len, output->left);
+    output->left -= bytes.len;
 }
 
 /* Writes the merge's current entry. Its stored bytes are reused unless the merge has changed its
@@ -177,7 +180,7 @@ int gb_large_write_level(void *new_level, const struct gb_txn_sink *sink)
     if (output.marks == NULL) {
         return -ECANCELED;
     }
-    GB_ASSERT((sink == NULL) != (level->bytes == NULL));
+    GB_ASSERT(sink != NULL || level->bytes != NULL);
     unsigned char id[GB_LEVELS_ID_BYTES];
     gb_store_le32(id, level->header.id);
     emit(&output, (struct goblin_slice){id, sizeof(id)});

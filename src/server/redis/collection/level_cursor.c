@@ -27,13 +27,12 @@
 #include "base/rng.h"
 #include "server/redis/core/block_cache.h"
 
-#define WINDOW_MIN_BYTES  1280u         /* a block of short entries, and the head of the next */
-#define RAM_START_BYTES   (4 * GB_KIB)  /* of a window; a lookup seldom needs all of a long block */
-#define DRIVE_MIN_BYTES   (16 * GB_KIB) /* of a window that is read from the drive */
-#define SMALL_TABLE_BYTES GB_MIB        /* see read_from_drive */
-#define POPULAR_ACCESSES  3u            /* before a long table may be warmed */
+#define WINDOW_MIN_BYTES 1280u         /* a block of short entries, and the head of the next */
+#define RAM_START_BYTES  (4 * GB_KIB)  /* of a window; a lookup seldom needs all of a long block */
+#define DRIVE_MIN_BYTES  (16 * GB_KIB) /* of a window that is read from the drive */
+#define POPULAR_ACCESSES 3u            /* before a long table may be warmed */
 /* The engine keeps no object in RAM that needs more than 1/8 of its memory. */
-#define RESIDENT_SHARE    8u
+#define RESIDENT_SHARE   8u
 
 int gb_level_compare_names(struct goblin_slice a, struct goblin_slice b)
 {
@@ -75,6 +74,14 @@ static struct gb_block_source source_of(const struct gb_level *level)
                                     level->part.info.version};
 }
 
+void gb_level_remember(const struct gb_level *level, const unsigned char *bytes)
+{
+    if (!is_resident(level)) {
+        gb_block_cache_add(level->call->redis->blocks, source_of(level), 0,
+                           (struct goblin_slice){bytes, level->header.size});
+    }
+}
+
 void gb_level_forget(const struct gb_level *level)
 {
     if (level->owner != NULL && !is_resident(level)) {
@@ -102,8 +109,9 @@ static bool read_from_drive(struct gb_level *level, struct gb_txn_range range, v
         consider_warming(level);
     }
     /* A small table is replaced often, and would otherwise need a worker for each of its blocks. */
-    const uint64_t unit = level->part.info.size <= SMALL_TABLE_BYTES ? GB_LEVEL_READ_BYTES
-                                                                     : GB_BLOCK_CACHE_BLOCK_BYTES;
+    const uint64_t unit = level->part.info.size <= GB_LEVEL_SMALL_TABLE_BYTES
+                              ? GB_LEVEL_READ_BYTES
+                              : GB_BLOCK_CACHE_BLOCK_BYTES;
     const uint64_t start = gb_align_down(range.offset, unit);
     const uint64_t end = gb_min(gb_align_up(range.offset + range.len, unit), level->part.info.size);
     if (level->is_merging || is_resident(level) || !gb_txn_try_reserve(txn, end - start + GB_KIB)) {

@@ -29,9 +29,11 @@
 
 /* A cursor does not read a longer value, and leaves its pointer NULL. Any value that is a number is
  * short enough, so the commands that increment one always have it. */
-#define GB_LEVEL_SHORT_VALUE_MAX GB_RESP_DECIMAL_MAX
+#define GB_LEVEL_SHORT_VALUE_MAX   GB_RESP_DECIMAL_MAX
 /* The drive transfers about this much in the time that it takes to start a read. */
-#define GB_LEVEL_READ_BYTES      (128 * GB_KIB)
+#define GB_LEVEL_READ_BYTES        (128 * GB_KIB)
+/* A table of up to this size is replaced often. */
+#define GB_LEVEL_SMALL_TABLE_BYTES GB_MIB
 
 /* A level, and where its bytes are. */
 struct gb_level {
@@ -106,6 +108,8 @@ void gb_level_copy(struct gb_level_value value, size_t len,
                    void (*consume)(void *arg, struct goblin_slice bytes), void *arg);
 /* Copies a range of a level whose `bytes` is NULL. Returns false if the attempt has ended. */
 bool gb_level_read(struct gb_level *level, uint32_t offset, void *to, size_t len);
+/* Offers all bytes of a table that has just been written to the block cache. */
+void gb_level_remember(const struct gb_level *level, const unsigned char *bytes);
 /* Frees the cached blocks of a level that a merge has replaced. */
 void gb_level_forget(const struct gb_level *level);
 
