@@ -19,6 +19,7 @@
 #include <errno.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
+#include <poll.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/eventfd.h>
@@ -263,6 +264,29 @@ static int64_t capacity_wait_ms(const struct gb_acceptor *acceptor, enum gb_limi
     return capacity == GB_CAPACITY_AGING || is_http ? CAPACITY_WAIT_MS : 0;
 }
 
+/* Returns how long the next client has been connected. The kernel reports that only for an accepted
+ * TCP socket. Otherwise, the time for which clients have been queued is a bound. */
+static int64_t client_age_ms(const struct gb_acceptor *acceptor)
+{
+    struct gb_tcp_state client;
+    if (acceptor->pending_fd >= 0 && gb_tcp_state_read(&client, acceptor->pending_fd)) {
+        return client.quiet_ms;
+    }
+    if (acceptor->queued_since_ms == 0) {
+        return 0;
+    }
+    return (int64_t)uv_now(&acceptor->loop->uv) - acceptor->queued_since_ms;
+}
+
+/* Call when a client has been admitted or refused. Notes if it was the last one in the queue. */
+static void update_queued(struct gb_acceptor *acceptor)
+{
+    struct pollfd backlog = {.fd = acceptor->fd, .events = POLLIN};
+    if (acceptor->queued_since_ms != 0 && poll(&backlog, 1, 0) == 0) {
+        acceptor->queued_since_ms = 0;
+    }
+}
+
 /* Returns how much longer the next client may wait for capacity. That is 0 or less once the backlog
  * has stood still for capacity_wait_ms, or the client has been connected for too long. */
 static int64_t wait_left_ms(const struct gb_acceptor *acceptor, enum gb_limits_kind limit,
@@ -273,12 +297,8 @@ static int64_t wait_left_ms(const struct gb_acceptor *acceptor, enum gb_limits_k
     if (acceptor->limit_since_ms != 0) {
         left_ms -= (int64_t)uv_now(&acceptor->loop->uv) - acceptor->limit_since_ms;
     }
-    struct gb_tcp_state client;
-    if (left_ms <= 0 || acceptor->pending_fd < 0 ||
-        !gb_tcp_state_read(&client, acceptor->pending_fd)) {
-        return left_ms;
-    }
-    const int64_t own_left_ms = (int64_t)gb_max((uint64_t)wait_ms, LONG_WAIT_MS) - client.quiet_ms;
+    const int64_t own_left_ms =
+        (int64_t)gb_max((uint64_t)wait_ms, LONG_WAIT_MS) - client_age_ms(acceptor);
     return own_left_ms < left_ms ? own_left_ms : left_ms;
 }
 
@@ -296,6 +316,9 @@ static enum gb_capacity try_free_capacity(struct gb_acceptor *acceptor, enum gb_
         /* The clients in the backlog share this wait, until one is admitted or none is left. */
         acceptor->limit_since_ms =
             acceptor->limit_since_ms != 0 ? acceptor->limit_since_ms : now_ms;
+        if (acceptor->queued_since_ms == 0) {
+            acceptor->queued_since_ms = now_ms;
+        }
         const int64_t left_ms = wait_left_ms(acceptor, limit, capacity);
         int64_t due_ms = capacity == GB_CAPACITY_AGING ? gb_loop_aging_ms(acceptor->loop) : left_ms;
         due_ms = left_ms > 0 && left_ms < due_ms ? left_ms : due_ms;
@@ -336,6 +359,7 @@ static void refuse_client(struct gb_acceptor *acceptor, int fd, enum gb_limits_k
     gb_loop_report_refusal(loop, limit);
     gb_metrics_add(loop->metrics, GB_METRICS_rejected, 1);
     set_stopped(acceptor, true);
+    update_queued(acceptor);
     gb_retry_join(loop, &acceptor->retry, on_capacity);
     /* By default, the kernel would keep the page of a vanished client for minutes. */
     (void)setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &(int){REFUSAL_ACK_MS}, sizeof(int));
@@ -420,6 +444,7 @@ static bool admit_socket(struct gb_acceptor *acceptor, int fd)
     }
     acceptor->pending_fd = -1;
     acceptor->limit_since_ms = 0;
+    update_queued(acceptor);
     set_stopped(acceptor, false);
     assign_socket(acceptor, fd);
     return true;
@@ -555,7 +580,7 @@ static bool accept_one(struct gb_acceptor *acceptor, bool first)
     int error = errno;
     set_stopped(acceptor, acceptor->stopped && exceeded_limit(acceptor) != GB_LIMITS_KINDS);
     if (error == EAGAIN || error == EWOULDBLOCK) {
-        acceptor->limit_since_ms = 0;
+        acceptor->limit_since_ms = acceptor->queued_since_ms = 0;
         return false;
     }
     if (error == EINTR || error == ECONNABORTED) {

@@ -30,6 +30,7 @@ struct gb_acceptor {
     bool stopped;               /* a limit kept its last client out; counted in gb_limits.stopped */
     bool lacks_files;           /* its last accept failed for lack of descriptors */
     int64_t limit_since_ms;     /* libuv time when the wait for capacity began; 0: no wait */
+    int64_t queued_since_ms;    /* likewise, but admissions do not end it until none is queued */
 };
 
 /* The waiters for goblin_list_changes; see loop_save.c. */

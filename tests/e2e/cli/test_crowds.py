@@ -326,24 +326,55 @@ def a_full_port_refuses_and_leaves_the_others(*limit):
             s.close()
 
 
-def test_a_trickle_of_free_slots_keeps_nobody_in_the_backlog():
-    """One slot is left, and each client keeps it until it is evicted 50 ms later. To serve them all in
-    turn would take 20 s, so most must be refused instead."""
-    with serve("--connections", "60", "--threads", "1") as server, contextlib.ExitStack() as stack:
+def check_trickle(connect):
+    """Leaves one slot free, which each client keeps until it is evicted 50 ms later. To serve a crowd in
+    turn would take most of a minute, so most of it must be refused instead."""
+    with contextlib.ExitStack() as stack:
         held = []
-        fill_http_port(server, server.http, held)
-        for s in held:
-            stack.enter_context(s)
+        while True:
+            s = stack.enter_context(connect())
+            s.sendall(head("PUT", f"/{len(held)}", 1)[:-2] + b"Expect: 100-continue\r\n\r\n")
+            if not s.recv(1000).startswith(b"HTTP/1.1 100"):
+                break
+            held.append(s)
+        s.close()
         held[0].sendall(b"x")
         assert response(held[0]).status == 201
-        until(lambda: server.ask("GET", "/0").status == 200, "the free slot")
-        crowd = []
-        for _ in range(400):
-            crowd.append(stack.enter_context(server.connect(server.http)))
-            crowd[-1].sendall(head("GET", "/0"))
-        statuses = [response(s).status for s in crowd]
+
+        def send_get():
+            client = stack.enter_context(connect())
+            with contextlib.suppress(BrokenPipeError):  # a refusal can be faster
+                client.sendall(head("GET", "/0"))
+            return client
+
+        until(lambda: response(send_get()).status == 200, "the free slot")
+        crowd = [send_get() for _ in range(900)]
+        statuses = [response(client).status for client in crowd]
         assert set(statuses) == {200, 503}, set(statuses)
         assert statuses.count(200) < len(crowd) // 2, statuses.count(200)
+
+
+def test_a_trickle_of_free_slots_keeps_nobody_in_the_backlog():
+    with serve("--connections", "60", "--threads", "1") as server:
+        check_trickle(lambda: server.connect(server.http))
+
+
+def test_a_trickle_of_free_slots_keeps_nobody_waiting_at_a_unix_socket():
+    def connect():
+        s = socket.socket(socket.AF_UNIX)
+        s.connect(d + "/socket")
+        s.settimeout(60)
+        return s
+
+    with scratch("crowds") as d, serve("--connections", "60", "--threads", "1", "--http", d + "/socket"):
+        check_trickle(connect)
+
+
+def test_a_trickle_of_free_descriptors_keeps_nobody_in_the_backlog():
+    with serve("--connections", "5000", "--threads", "1") as server:
+        limit = len(os.listdir(f"/proc/{server.pid}/fd")) + 30
+        resource.prlimit(server.pid, resource.RLIMIT_NOFILE, (limit, limit))
+        check_trickle(lambda: server.connect(server.http))
 
 
 def test_a_refusal_names_its_resource():
