@@ -228,7 +228,9 @@ static int on_create_failed(struct gb_segments *segments, struct gb_segment *seg
     (void)pthread_mutex_lock(&segments->lock);
     GB_DEV_ASSERT(segment->status == GB_SEGMENT_PREPARING || segment->status == GB_SEGMENT_OPEN);
     bool was_free = segment->status == GB_SEGMENT_PREPARING;
-    drive->directory_fails = directory_fails;
+    if (!gb_error_is_resource(error)) {
+        drive->directory_fails = directory_fails;
+    }
     bool reported = no_space ? drive->full_reported : was_free && drive->reported_error == error;
     drive->reported_error = was_free ? error : drive->reported_error;
     drive->create_error = no_space ? 0 : error;

@@ -68,8 +68,9 @@ struct overview {
     uint64_t newest; /* generation of the newest segment */
     unsigned newest_lane;
     uint32_t free_count;
-    bool awaits_files; /* some segment is unused only while its drive's directory fails */
-    bool would_evict;  /* a volatile store evicts if it finds no segment that gains much */
+    bool lacks_file;    /* some segment is unused only while its drive's directory fails */
+    bool has_directory; /* some drive in use has a directory that works */
+    bool would_evict;   /* a volatile store evicts if it finds no segment that gains much */
     struct obstacles {
         int64_t now_ms;
         bool unreleased;   /* an emptied segment waits for its copies to become durable */
@@ -100,21 +101,31 @@ static bool find_obstacle(void *arg, struct gb_segment *segment)
     return false;
 }
 
-/* Returns whether the segment lacks only a file, on a drive that accepts writes to the files that
- * are open but can open no others. That happens, for example, while its volume is unmounted. */
-static bool awaits_file(const struct goblin *store, const struct gb_segment *segment)
+static void add_directory(struct overview *overview, const struct gb_segment *segment)
 {
-    const struct gb_drive *drive = gb_store_drive(store, segment);
-    return segment->status == GB_SEGMENT_SET_ASIDE && segment->file == NULL &&
-           drive->directory_fails && !drive->retired && gb_outage_error(&drive->write_outage) == 0;
+    const struct gb_drive *drive = gb_store_drive(overview->store, segment);
+    if (drive->missing || drive->retired || gb_outage_error(&drive->write_outage) < 0) {
+        return;
+    }
+    if (!drive->directory_fails) {
+        overview->has_directory = true;
+    } else if (segment->status == GB_SEGMENT_SET_ASIDE && segment->file == NULL) {
+        overview->lacks_file = true;
+    }
+}
+
+/* Returns whether space is short because no drive can create files, although the open ones work.
+ * That happens while a volume is unmounted, and is no reason to evict. If another drive still
+ * works, the store goes on with that one. */
+static bool awaits_files(const struct overview *overview)
+{
+    return overview->lacks_file && !overview->has_directory;
 }
 
 static bool add_to_overview(void *arg, struct gb_segment *segment)
 {
     struct overview *overview = arg;
-    if (awaits_file(overview->store, segment)) {
-        overview->awaits_files = true;
-    }
+    add_directory(overview, segment);
     if (gb_segment_is_log(segment)) {
         struct lane_overview *lane = &overview->lanes[segment->lane];
         if (segment->generation >=
@@ -226,7 +237,7 @@ static bool is_available(const struct overview *overview, struct gb_segment *seg
     /* An outage of reads does not matter for a segment whose records need not be read. */
     bool needs_no_read = is_emptied(segment) || gb_victim_is_obsolete(store, &victim);
     if ((!needs_no_read && gb_outage_error(&drive->read_outage) < 0) ||
-        (evict && (has_write_only_drive(store) || overview->awaits_files))) {
+        (evict && (has_write_only_drive(store) || awaits_files(overview)))) {
         return false;
     }
     if (atomic_load(&segment->health.failing) && !evict) {
@@ -636,7 +647,7 @@ bool gb_victim_awaits_errors(struct goblin *store)
     struct overview overview;
     take_overview_for_cleaner(store, &overview);
     return overview.obstacles.unreleased || overview.obstacles.recent_error ||
-           has_write_only_drive(store) || overview.awaits_files || !gb_device_can_write(store);
+           has_write_only_drive(store) || awaits_files(&overview) || !gb_device_can_write(store);
 }
 
 bool gb_victim_choose(struct goblin *store, enum gb_effort effort, struct gb_victim *victim)

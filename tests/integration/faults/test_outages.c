@@ -423,6 +423,30 @@ static void one_file_that_cannot_be_created__lets_a_cache_evict(void **state)
     assert_true(gb_simstore_stats(sim).left_disk > 0);
 }
 
+static void one_unmounted_drive__lets_a_cache_evict_on_the_other(void **state)
+{
+    struct gb_simstore *sim = *state;
+    sim->options.size_bytes = 64 * GB_MIB;
+    gb_simstore_open(sim);
+    for (unsigned i = 0; i < 100; i++) {
+        gb_simstore_put(sim, i, SIZE); /* opens files, through which the drive passes its probes */
+        gb_maintenance_tick(sim->store);
+    }
+    assert_int_equal(sim->disk->ops->rename(sim->disk, "/two/GOBLIN", "/two/away"), 0);
+    unsigned stored = 0;
+    for (unsigned i = 0; i < 3000; i++) {
+        if (gb_simstore_try_put(sim, i, SIZE, i, GOBLIN_DURABILITY_WRITTEN) == GOBLIN_OK) {
+            stored++;
+        }
+        sim->now_ms += 50;
+        gb_maintenance_tick(sim->store);
+    }
+    assert_in_range(stored, 2700, 3000); /* a put fails when it tries a file of the lost drive */
+    assert_true(gb_simstore_stats(sim).left_disk > 0);
+    assert_int_equal(sim->disk->ops->rename(sim->disk, "/two/away", "/two/GOBLIN"), 0);
+    recover(sim);
+}
+
 static void count_line(void *arg, enum goblin_log_level level, const char *line)
 {
     (void)level;
@@ -510,6 +534,7 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(read_outage__of_one_drive_makes_a_cache_evict_nothing),
         GB_ON_A_SIMULATED_DISK(directory_outage__makes_a_cache_evict_nothing),
         GB_ON_A_SIMULATED_DISK(one_file_that_cannot_be_created__lets_a_cache_evict),
+        GB_ON_A_SIMULATED_DISK(one_unmounted_drive__lets_a_cache_evict_on_the_other),
         GB_ON_A_SIMULATED_DISK(recurring_errors__do_not_flood_the_log),
         GB_ON_A_SIMULATED_DISK(write_outage__ends_only_once_the_drive_can_be_read_too),
         GB_ON_A_SIMULATED_DISK(
