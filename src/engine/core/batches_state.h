@@ -20,7 +20,7 @@ struct gb_reject {
     uint64_t batch;
     bool drops;       /* the values that its keys had before are invalid too */
     uint32_t members; /* set by recovery: the batch has at least this many */
-    bool is_orphan;   /* set by recovery: it is complete, but its predecessor is lost */
+    bool is_listed;   /* set by recovery: it is complete, and marked as listed (log/pending.h) */
 };
 
 /* A list of rejected batches, in ascending order of batch number. */
@@ -75,7 +75,6 @@ struct gb_batches {
     _Atomic uint64_t last_ordered;
     _Atomic uint64_t last_stream; /* the last ordered batch whose record lists extents */
     struct gb_ordered_streams streams;
-    _Atomic uint64_t last_awaited; /* the ordered batches up to this one are known to be written */
 
     pthread_mutex_t settling;
     /* The last batch that the file BATCHES records as settled. Changed under `settling`. */

@@ -1,8 +1,8 @@
 /*
  * The format of the change list, the file PENDING (docs/internals/format.md). It is an array of
  * entries, each a key's hash and a sequence. Entries 0 to 15 are the lanes' overflow marks, 16 to
- * 31 their watermarks, 32 to 47 their replay watermarks, and 48 to 79 the two ends of their listed
- * ranges. A ring of changes for each lane follows. A reader identifies an entry by its hash, not by its position.
+ * 31 their watermarks, 32 to 47 their replay watermarks, and a ring of changes for each lane
+ * follows. A reader identifies an entry by its hash, not by its position.
  */
 #ifndef GB_ENGINE_FORMAT_PENDING_H
 #define GB_ENGINE_FORMAT_PENDING_H
@@ -14,8 +14,7 @@
 #define GB_PENDING_ENTRY             16u
 #define GB_PENDING_OVERFLOW_MARKS    16u /* number of overflow marks, one for each possible lane */
 #define GB_PENDING_REPLAY_WATERMARKS 16u /* added to a lane's number for its replay watermark */
-#define GB_PENDING_RANGES            48u /* index of the first lane's listed range */
-#define GB_PENDING_RINGS             80u /* index of the first entry of the rings */
+#define GB_PENDING_RINGS             48u /* index of the first entry of the rings */
 
 /* Returns the hash under which a key is saved in the change list. An overflow mark has the hash of
  * the empty key. */
@@ -29,21 +28,6 @@ static inline uint64_t gb_pending_hash(const unsigned char store_id[16], const v
 static inline uint64_t gb_pending_watermark_hash(const unsigned char store_id[16], unsigned lane)
 {
     return gb_pending_hash(store_id, "", 0) + 1 + lane;
-}
-
-/* The *listed range* has the ordered batches (log/order.h) that are acknowledged without waiting
- * for their predecessors to be written. It is given by two entries. */
-enum gb_pending_range_end {
-    GB_PENDING_RANGE_AFTER, /* the range begins after this batch */
-    GB_PENDING_RANGE_LAST,  /* and ends with this one */
-    GB_PENDING_RANGE_ENDS,
-};
-
-/* Returns the hash that identifies an entry as that end of a listed range. */
-static inline uint64_t gb_pending_range_hash(const unsigned char store_id[16],
-                                             enum gb_pending_range_end end)
-{
-    return gb_pending_watermark_hash(store_id, 2 * GB_PENDING_REPLAY_WATERMARKS) + end;
 }
 
 /* Returns the size of the file if each of `lanes` rings has `ring` entries. */

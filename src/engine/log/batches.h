@@ -125,9 +125,9 @@ enum gb_verdict gb_batches_verdict(const struct goblin *store, const struct gb_r
  * includes one of the missing members. */
 uint32_t gb_batches_known_members(const struct goblin *store, const struct gb_record *record);
 
-/* Returns whether the record's batch is rejected although it is complete, because the crash has lost
- * an ordered change before it (order.h). */
-bool gb_batches_is_orphan(const struct goblin *store, const struct gb_record *record);
+/* Returns whether the record's batch is marked as listed (pending.h), and is rejected only because
+ * the crash has lost an ordered change before it. */
+bool gb_batches_is_listed(const struct goblin *store, const struct gb_record *record);
 
 /* Returns whether the record counts whatever else the replay finds: it belongs to no batch, or to
  * a settled one that is not rejected. */

@@ -188,10 +188,10 @@ uint32_t gb_batches_known_members(const struct goblin *store, const struct gb_re
     return (uint32_t)gb_max(reject->members, 2);
 }
 
-bool gb_batches_is_orphan(const struct goblin *store, const struct gb_record *record)
+bool gb_batches_is_listed(const struct goblin *store, const struct gb_record *record)
 {
     const struct gb_reject *reject = gb_rejects_find(&store->batches.rejects, record->link);
-    return reject != NULL && reject->is_orphan;
+    return reject != NULL && reject->is_listed;
 }
 
 bool gb_batches_is_ordinary(const struct goblin *store, const struct gb_record *record)
@@ -269,6 +269,7 @@ struct batch_count {
     /* A bit for each lane with a member. */
     uint32_t lanes;
     uint32_t distance; /* to its predecessor; 0: it has none */
+    bool is_listed;
 };
 
 /* Counts the members of the batch that starts at seen[at], in the sorted list. A member that was
@@ -289,6 +290,7 @@ static size_t count_members(const struct gb_batches *batches, size_t at,
         batch_count->members = (uint32_t)gb_min(batch_count->members, membership.members);
         if (membership.is_ordered) {
             batch_count->distance = (uint32_t)gb_min(membership.distance, batch_count->batch - 1);
+            batch_count->is_listed = membership.is_listed;
         }
         batch_count->lanes |= 1u << seen[i].lane;
     }
@@ -367,12 +369,12 @@ static int collect_rejects(struct goblin *store, bool lossy, struct gb_rejects *
                       rejects->list[rejects->count - 1].batch < batch_count.batch);
         /* A record that is alone may be the first of an ordered batch, and not give the size. */
         const uint32_t members = batch_count.found > 1 ? batch_count.members : 1;
-        const bool is_orphan =
-            batch_count.found == batch_count.members && !has_predecessor(store, &batch_count);
+        const bool is_listed = batch_count.is_listed && batch_count.found == batch_count.members &&
+                               !has_predecessor(store, &batch_count);
         rc = gb_rejects_reserve(rejects);
         if (rc == 0) {
             rejects->list[rejects->count++] =
-                (struct gb_reject){batch_count.batch, drops, members, is_orphan};
+                (struct gb_reject){batch_count.batch, drops, members, is_listed};
         }
         /* Queue the VOID records even if one was found: the other lanes may have had no space for
          * theirs. */

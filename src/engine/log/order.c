@@ -66,12 +66,14 @@ void gb_order_unlock(struct goblin *store)
     (void)pthread_mutex_unlock(&store->batches.order_lock);
 }
 
-void gb_order_mark(struct goblin *store, struct gb_record *record, uint32_t members)
+void gb_order_mark(struct goblin *store, struct gb_record *record, uint32_t members,
+                   bool is_protected)
 {
     GB_ASSERT_LOCKED(&store->batches.order_lock);
     const uint64_t predecessor = find_predecessor(&store->batches);
     GB_ASSERT(predecessor < record->link);
     struct gb_membership membership = {.members = members, .is_ordered = true};
+    membership.is_listed = is_protected && gb_pending_lists_keys(store);
     if (predecessor != 0) {
         /* The distance exceeds GB_DISTANCE_MAX only if gb_order_prepare could not settle the
          * predecessor. The stored distance is then wrong, so a crash undoes this change unless it
@@ -95,14 +97,14 @@ uint64_t gb_order_commit(struct gb_lane *lane, struct gb_append *append, uint64_
 {
     struct goblin *store = lane->store;
     append->record.link = sequence;
-    gb_order_mark(store, &append->record, 1);
+    const bool is_protected = gb_pending_is_required(store, gb_order_protection(store, durability));
+    gb_order_mark(store, &append->record, 1, is_protected);
     const uint64_t serial = gb_lane_commit(lane, append, sequence);
     if (append->record.extent_count > 0) {
         gb_order_note_stream(store, &append->record);
     }
     gb_batches_appended(store, sequence, 1);
-    if (gb_pending_is_required(store, gb_order_protection(store, durability))) {
-        gb_pending_add_ordered(lane, sequence);
+    if (is_protected) {
         gb_pending_add(lane, append->key, append->record.key_len, sequence, append->nowait);
         if (gb_write_through_is_on(lane)) {
             gb_write_through_note_unprotected(lane);
@@ -110,20 +112,6 @@ uint64_t gb_order_commit(struct gb_lane *lane, struct gb_append *append, uint64_
     }
     gb_order_advance(store, sequence);
     return serial;
-}
-
-/* Writes or syncs all ordered changes so far, and so takes them out of the listed range
- * (pending.h). Returns 0 or an error. */
-static int await_drive(struct goblin *store, enum goblin_durability durability)
-{
-    struct gb_batches *batches = &store->batches;
-    const uint64_t last = atomic_load(&batches->last_ordered);
-    const int rc = gb_batches_make_durable(store, durability);
-    uint64_t awaited = atomic_load(&batches->last_awaited);
-    while (rc >= 0 && awaited < last &&
-           !atomic_compare_exchange_weak(&batches->last_awaited, &awaited, last)) {
-    }
-    return rc;
 }
 
 /* Makes the predecessors as safe as the change, before the change is acknowledged. They may be in
@@ -137,7 +125,7 @@ int gb_order_finish(struct goblin *store, enum goblin_durability durability, boo
         durability = GOBLIN_DURABILITY_WRITTEN;
     }
     if (gb_put_durability(store, durability) > GOBLIN_DURABILITY_NONE) {
-        const int rc = await_drive(store, durability);
+        const int rc = gb_batches_make_durable(store, durability);
         if (rc < 0 || !gb_saved_order_is_behind(store)) {
             return rc;
         }

@@ -55,8 +55,10 @@ static inline enum goblin_durability gb_order_protection(const struct goblin *st
 bool gb_order_lock(struct goblin *store, bool nowait);
 void gb_order_unlock(struct goblin *store);
 
-/* Marks the first record of the batch `record->link`, which has `members` records. */
-void gb_order_mark(struct goblin *store, struct gb_record *record, uint32_t members);
+/* Marks the first record of the batch `record->link`, which has `members` records. `is_protected`
+ * says that gb_pending_add will be called for them. */
+void gb_order_mark(struct goblin *store, struct gb_record *record, uint32_t members,
+                   bool is_protected);
 /* Makes the batch the predecessor of the next ordered change. Call it once the batch can no longer
  * fail, and is marked for the shadow blocks. */
 void gb_order_advance(struct goblin *store, uint64_t batch);

@@ -88,8 +88,8 @@ bool gb_pending_has_space(const struct gb_lane *lane, uint32_t changes)
 {
     GB_ASSERT_LOCKED(&lane->lock);
     const struct gb_deferred *deferred = &lane->deferred;
-    const uint32_t entries = changes * ENTRIES_PER_CHANGE + GB_PENDING_RANGE_ENDS;
-    return deferred->entries == NULL || count_deferred(deferred) + entries <= deferred->capacity;
+    return deferred->entries == NULL ||
+           count_deferred(deferred) + changes * ENTRIES_PER_CHANGE <= deferred->capacity;
 }
 
 /* ---- the rings ----------------------------------------------------------------------------- */
@@ -157,27 +157,6 @@ void gb_pending_add(struct gb_lane *lane, const void *key, size_t key_len, uint6
         gb_write_through_note_unprotected(lane);
     } else {
         add_hash(lane, key, key_len, sequence, nowait);
-    }
-}
-
-static void add_range_end(struct gb_lane *lane, enum gb_pending_range_end end, uint64_t batch)
-{
-    add_entry(lane, GB_PENDING_RANGES + (uint64_t)lane->number * GB_PENDING_RANGE_ENDS + end,
-              gb_pending_range_hash(lane->store->segments.store_id, end), batch);
-}
-
-/* Each lane has its own pair of entries, because the lanes' deferred entries reach the file in any
- * order. Both ends only rise, so recovery takes the highest of each. */
-void gb_pending_add_ordered(struct gb_lane *lane, uint64_t batch)
-{
-    struct goblin *store = lane->store;
-    GB_ASSERT_LOCKED(&lane->lock);
-    GB_ASSERT_LOCKED(&store->batches.order_lock);
-    if (!store->options.kill_safe && !atomic_load(&store->exit.has_begun)) {
-        const uint64_t awaited = atomic_load(&store->batches.last_awaited);
-        /* The log may still have rejected batches of earlier runs. */
-        add_range_end(lane, GB_PENDING_RANGE_AFTER, gb_max(awaited, store->epoch_start_sequence));
-        add_range_end(lane, GB_PENDING_RANGE_LAST, batch);
     }
 }
 

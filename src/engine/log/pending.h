@@ -15,8 +15,7 @@
  * changes wait for the drive (write_through.h).
  *
  * An ordered change (order.h) is lost with its predecessor, which may stay buffered in another lane
- * long after the change's own entry has been overwritten. So the file also has the *listed range*:
- * the ordered changes since the last one that waited for the drive.
+ * long after the change's own entry has been overwritten. So its record is marked as *listed*.
  *
  * Invariants: An entry is never removed; its sequence shows whether it still matters. Entries reach
  * the file in order. Before the entry of an unwritten record is overwritten, the lane sets its
@@ -54,6 +53,12 @@ static inline bool gb_pending_is_required(const struct goblin *store,
            gb_put_durability(store, durability) <= GOBLIN_DURABILITY_NONE;
 }
 
+/* Returns whether gb_pending_add now saves a change as an entry of the list. */
+static inline bool gb_pending_lists_keys(const struct goblin *store)
+{
+    return !store->options.kill_safe && !atomic_load(&store->exit.has_begun);
+}
+
 /* Returns whether the queue of deferred entries has space for the changes, so that gb_pending_add
  * with `nowait` need not write to the file. The lane must be locked. */
 bool gb_pending_has_space(const struct gb_lane *lane, uint32_t changes);
@@ -68,11 +73,7 @@ void gb_pending_write_deferred(struct gb_lane *lane);
 void gb_pending_add(struct gb_lane *lane, const void *key, size_t key_len, uint64_t sequence,
                     bool nowait);
 
-/* Extends the listed range to the ordered batch. Call it under the order lock, before gb_pending_add
- * for a member of the batch in this lane. */
-void gb_pending_add_ordered(struct gb_lane *lane, uint64_t batch);
-
-/* Like gb_pending_add, for an eviction that the watermark cannot describe. */
+/* Likewise for an eviction that the watermark cannot describe. */
 void gb_pending_add_eviction(struct gb_lane *lane, struct goblin_slice key, uint64_t sequence,
                              bool has_tombstone);
 

@@ -52,8 +52,7 @@ struct gb_unwritten {
     size_t count;
     struct bytes sequences; /* of all entries, as sorted uint64_t; used to look up batches */
     struct bytes keys;      /* the dropped keys, each preceded by its length as a uint16_t */
-    uint64_t watermarks[GB_LANES_MAX];            /* as read from the files */
-    uint64_t listed_range[GB_PENDING_RANGE_ENDS]; /* of ordered batches; see format_pending.h */
+    uint64_t watermarks[GB_LANES_MAX]; /* as read from the files */
     uint64_t dropped;
     bool found;    /* some drive has the file */
     bool all;      /* all objects must be dropped */
@@ -177,14 +176,13 @@ static const char *effect_of_unreadable_list(const struct gb_unwritten *list)
                           : "keys changed just before a crash may show their older values";
 }
 
-/* Parses entries of the file. Watermarks, overflow marks and the listed range have reserved hashes
+/* Parses entries of the file. Watermarks and overflow marks are entries with reserved hashes
  * (format/format_pending.h). Changes that the checkpoint already includes are ignored. */
 static int parse_entries(struct goblin *store, const unsigned char *bytes, size_t len)
 {
     struct gb_unwritten *list = store->unwritten;
     uint64_t overflow_hash = gb_pending_hash(store->segments.store_id, "", 0);
     uint64_t first_watermark = gb_pending_watermark_hash(store->segments.store_id, 0);
-    uint64_t first_end = gb_pending_range_hash(store->segments.store_id, GB_PENDING_RANGE_AFTER);
     int rc = 0;
     for (size_t at = 0; rc == 0 && at + GB_PENDING_ENTRY <= len; at += GB_PENDING_ENTRY) {
         uint64_t hash = gb_load_le64(bytes + at);
@@ -197,9 +195,6 @@ static int parse_entries(struct goblin *store, const unsigned char *bytes, size_
                     : &store->pending.watermarks.of_replay[lane - GB_PENDING_REPLAY_WATERMARKS];
             *watermark =
                 store->options.mode == GOBLIN_MODE_CACHE ? gb_max(*watermark, sequence) : 0;
-        } else if (hash - first_end < GB_PENDING_RANGE_ENDS) {
-            uint64_t *end = &list->listed_range[hash - first_end];
-            *end = gb_max(*end, sequence);
         } else if (!store->closed_cleanly && sequence > store->checkpoint_sequence) {
             if (hash == overflow_hash && lists_only_evictions(store)) {
                 list->expiring = true;
@@ -356,30 +351,29 @@ static int compare_with_batch(const void *batch, const void *entry)
     return sequence - range->first < range->count ? 0 : -1;
 }
 
-/* Returns whether the member's rejected batch may have been acknowledged. The entry of a member that
- * was written may have been overwritten by now, but not the entry of a missing member. An ordered
- * batch may lack no member, so the listed range stands in for its entries. */
-static bool is_batch_listed(const struct goblin *store, const struct gb_record *record)
+/* Returns whether the member's rejected batch may have been acknowledged. The entry of a member
+ * that was written may have been overwritten by now, but not the entry of a missing member. An
+ * ordered batch may lack no member. Its mark then counts, if the list has got as far as it. */
+static bool is_batch_in_list(const struct goblin *store, const struct gb_record *record)
 {
-    const struct gb_unwritten *list = store->unwritten;
-    if (gb_batches_is_orphan(store, record) &&
-        record->link > list->listed_range[GB_PENDING_RANGE_AFTER] &&
-        record->link <= list->listed_range[GB_PENDING_RANGE_LAST]) {
-        return true;
+    const struct bytes *sequences = &store->unwritten->sequences;
+    if (gb_batches_is_listed(store, record)) {
+        uint64_t last = 0;
+        memcpy(&last, sequences->data + sequences->len - sizeof(last), sizeof(last));
+        return last >= record->link;
     }
     const struct batch_range range = {record->link, gb_batches_known_members(store, record)};
-    return bsearch(&range, list->sequences.data, list->sequences.len / 8, 8, compare_with_batch) !=
-           NULL;
+    return bsearch(&range, sequences->data, sequences->len / 8, 8, compare_with_batch) != NULL;
 }
 
-/* Treats the member as a saved change if its batch is listed. */
+/* Treats the member as a saved change if its batch is in the list. */
 int gb_unwritten_on_void_member(struct goblin *store, const struct gb_record *record,
                                 const void *key)
 {
     GB_DEV_ASSERT(gb_record_is_member(record));
     struct gb_unwritten *list = store->unwritten;
     if (list == NULL || list->sequences.len == 0 || record->key_len == 0 ||
-        !is_batch_listed(store, record)) {
+        !is_batch_in_list(store, record)) {
         return 0;
     }
     return add_change(list, gb_pending_hash(store->segments.store_id, key, record->key_len),

@@ -450,7 +450,7 @@ static int append_record(struct gb_batch *batch, struct gb_batch_member *member,
     record->link = first;
     record->sequence = first + number;
     if (batch->is_ordered && number == 0) {
-        gb_order_mark(batch->store, record, batch->count);
+        gb_order_mark(batch->store, record, batch->count, batch->buffered);
     }
     record->version = record->version == 0 ? record->sequence : record->version;
     struct gb_append append = {
@@ -522,9 +522,6 @@ static int write_members(struct gb_batch *batch)
         return rc;
     }
     gb_batches_appended(store, first, batch->count);
-    if (batch->buffered && batch->is_ordered) {
-        gb_pending_add_ordered(batch->members[0].lane, first);
-    }
     for (uint32_t i = 0; batch->buffered && i < batch->count; i++) {
         const struct gb_batch_member *member = &batch->members[i];
         gb_pending_add(member->lane, member->change->key.data, gb_batch_key_len(member), first + i,

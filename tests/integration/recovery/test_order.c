@@ -352,10 +352,12 @@ static void membership__is_a_valid_record_for_any_distance(void **state)
             struct gb_record record = {.type = GB_RECORD_STANDIN, .link = 1};
             gb_record_set_membership(&record, (struct gb_membership){.members = members,
                                                                      .is_ordered = true,
+                                                                     .is_listed = i % 2 == 0,
                                                                      .distance = distances[i]});
             assert_true(gb_format_record_valid(&record));
             const struct gb_membership decoded = gb_record_membership(&record);
             assert_true(decoded.is_ordered);
+            assert_int_equal(decoded.is_listed, i % 2 == 0);
             assert_int_equal(decoded.distance, distances[i]);
             assert_int_equal(decoded.members, members == 1 ? 1 : GB_MEMBERS_MAX);
         }

@@ -151,7 +151,7 @@ static void kill__brings_back_no_older_value_after_the_ring_has_wrapped(void **s
     }
 }
 
-/* A `written` change lies between two buffered ones. Returns whether the power cut has undone it. */
+/* Puts a `written` change between two buffered ones. Returns whether the power cut undid it. */
 static bool cut_power_after_written_change(struct gb_simstore *sim)
 {
     const uint64_t number = open_with_synced_key(sim, GOBLIN_MODE_STORE);
@@ -166,7 +166,7 @@ static bool cut_power_after_written_change(struct gb_simstore *sim)
     gb_simstore_crash(sim);
     assert_true(gb_simstore_has(sim, number));
     const bool is_undone = !gb_simstore_has(sim, predecessor);
-    /* The listed range of the next run must not reach back to it either. */
+    /* The log still has the undone change at the next crash. */
     change_in_order(sim, number_in_lane(sim, 0, 2000), PUT, GOBLIN_DURABILITY_NONE);
     gb_simstore_crash(sim);
     assert_true(gb_simstore_has(sim, number));
@@ -191,12 +191,49 @@ static void power_cut__keeps_the_older_value_of_a_written_change(void **state)
     assert_true(undone > 0);
 }
 
+static struct gb_simstore *interrupted;
+static const struct gb_io_ops *disk_ops;
+
+/* Makes a buffered ordered change, as another thread could, and then kills the process. */
+static int interrupt_sync(struct gb_file *file)
+{
+    struct gb_simstore *sim = interrupted;
+    sim->disk->ops = disk_ops;
+    change_in_order(sim, number_in_lane(sim, 1, 2000), PUT, GOBLIN_DURABILITY_NONE);
+    simdisk_crash_process(sim->disk);
+    return disk_ops->file_sync(file);
+}
+
+static void kill__keeps_the_older_value_of_a_change_that_waits_for_the_drive(void **state)
+{
+    struct gb_simstore *sim = *state;
+    const uint64_t number = open_with_synced_key(sim, GOBLIN_MODE_STORE);
+    const uint64_t predecessor = number_in_lane(sim, 1, 0);
+    change_in_order(sim, predecessor, PUT, GOBLIN_DURABILITY_NONE);
+    interrupted = sim;
+    disk_ops = sim->disk->ops;
+    struct gb_io_ops ops = *disk_ops;
+    ops.file_sync = interrupt_sync;
+    sim->disk->ops = &ops;
+    const struct goblin_put_options synced = {.condition = GOBLIN_IN_ORDER,
+                                              .durability = GOBLIN_DURABILITY_SYNCED};
+    struct gb_key key;
+    const int rc =
+        goblin_put(sim->store, gb_key_at(&key, number), GOBLIN_LITERAL("new"), &synced, NULL);
+    sim->disk->ops = disk_ops;
+    assert_true(rc < 0);
+    gb_simstore_crash(sim);
+    assert_false(gb_simstore_has(sim, predecessor));
+    gb_simstore_expect(sim, number, 100, number);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(first_key__is_not_dropped_for_a_later_change_of_another_key),
         cmocka_unit_test(kill__brings_back_no_older_value_after_the_ring_has_wrapped),
         cmocka_unit_test(power_cut__keeps_the_older_value_of_a_written_change),
+        GB_ON_A_SIMULATED_DISK(kill__keeps_the_older_value_of_a_change_that_waits_for_the_drive),
     };
     return gb_fixture_run("undone_order", tests);
 }

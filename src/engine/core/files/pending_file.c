@@ -5,10 +5,9 @@
  * kernel's page cache keeps it when the process dies, so most writes need no sync.
  *
  * A store appends records to several logs, its *lanes*, and every record gets a rising *sequence*
- * number. There are five kinds of entry:
+ * number. There are four kinds of entry:
  * - An entry with the hash of a key notes a change that was acknowledged while its record was still
  *   in a buffer. Recovery drops the key if the log lacks that change.
- * - The two ends of the *listed range* do the same for a run of ordered changes (log/pending.h).
  * - A lane's *overflow mark* shows that the lane ran out of entries, and overwrote one that was
  *   still needed. Recovery then drops every object that the lost entry could have named.
  * - A lane's *watermark* covers a cache's evictions, most of which write no record. Recovery drops
@@ -21,7 +20,7 @@
  *   watermark past objects that they kept. An open that finds such objects after a clean close
  *   turns the watermark into a replay watermark, so that a later kill does not drop them.
  *
- * Reserved hashes identify the last four kinds (format/format_pending.h). pending_file.h describes
+ * Reserved hashes identify the last three kinds (format/format_pending.h). pending_file.h describes
  * the calls.
  */
 #include "engine/core/files/pending_file.h"
