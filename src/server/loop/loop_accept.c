@@ -47,6 +47,8 @@
 /* Longest wait for lent slots, which come back when the transfers have had their reviews
  * (buffer_limit.h). A client that has been in the backlog this long begins no shorter wait. */
 #define LONG_WAIT_MS          (INT64_C(3) * GB_BUFFER_LIMIT_PERIOD_MS)
+/* Half of the default backlog. A queue that loses as many within LONG_WAIT_MS moves fast enough. */
+#define QUEUE_STEP            512u
 #define REFUSING_MS           10000
 #define REFUSAL_PAUSE_MS      8
 #define REFUSAL_ACK_MS        1000 /* time for a refused client to acknowledge a packet */
@@ -265,7 +267,7 @@ static int64_t capacity_wait_ms(const struct gb_acceptor *acceptor, enum gb_limi
 }
 
 /* Returns how long the next client has been connected. The kernel reports that only for an accepted
- * TCP socket. Otherwise, the time for which clients have been queued is a bound. */
+ * TCP socket. Otherwise, the time for which clients have been queued is an estimate. */
 static int64_t client_age_ms(const struct gb_acceptor *acceptor)
 {
     struct gb_tcp_state client;
@@ -278,11 +280,16 @@ static int64_t client_age_ms(const struct gb_acceptor *acceptor)
     return (int64_t)uv_now(&acceptor->loop->uv) - acceptor->queued_since_ms;
 }
 
-/* Call when a client has been admitted or refused. Notes if it was the last one in the queue. */
+/* Call when a client has been admitted or refused. Ends the time for which clients have been
+ * queued, if it was the last one or the queue moves fast. */
 static void update_queued(struct gb_acceptor *acceptor)
 {
     struct pollfd backlog = {.fd = acceptor->fd, .events = POLLIN};
-    if (acceptor->queued_since_ms != 0 && poll(&backlog, 1, 0) == 0) {
+    if (acceptor->queued_since_ms == 0) {
+        return;
+    }
+    acceptor->dequeued++;
+    if (acceptor->dequeued >= QUEUE_STEP || poll(&backlog, 1, 0) == 0) {
         acceptor->queued_since_ms = 0;
     }
 }
@@ -290,15 +297,14 @@ static void update_queued(struct gb_acceptor *acceptor)
 /* Returns how much longer the next client may wait for capacity. That is 0 or less once the backlog
  * has stood still for capacity_wait_ms, or the client has been connected for too long. */
 static int64_t wait_left_ms(const struct gb_acceptor *acceptor, enum gb_limits_kind limit,
-                            enum gb_capacity capacity)
+                            enum gb_capacity capacity, int64_t age_ms)
 {
     const int64_t wait_ms = capacity_wait_ms(acceptor, limit, capacity);
     int64_t left_ms = wait_ms;
     if (acceptor->limit_since_ms != 0) {
         left_ms -= (int64_t)uv_now(&acceptor->loop->uv) - acceptor->limit_since_ms;
     }
-    const int64_t own_left_ms =
-        (int64_t)gb_max((uint64_t)wait_ms, LONG_WAIT_MS) - client_age_ms(acceptor);
+    const int64_t own_left_ms = (int64_t)gb_max((uint64_t)wait_ms, LONG_WAIT_MS) - age_ms;
     return own_left_ms < left_ms ? own_left_ms : left_ms;
 }
 
@@ -307,9 +313,10 @@ static int64_t wait_left_ms(const struct gb_acceptor *acceptor, enum gb_limits_k
 static enum gb_capacity try_free_capacity(struct gb_acceptor *acceptor, enum gb_limits_kind limit)
 {
     int64_t now_ms = (int64_t)uv_now(&acceptor->loop->uv);
+    const int64_t age_ms = client_age_ms(acceptor);
     /* No connection is evicted for a slot that is about to come back. */
-    const bool waits =
-        awaits_lent_slots(acceptor, limit) && wait_left_ms(acceptor, limit, GB_CAPACITY_NONE) > 0;
+    const bool waits = awaits_lent_slots(acceptor, limit) &&
+                       wait_left_ms(acceptor, limit, GB_CAPACITY_NONE, age_ms) > 0;
     enum gb_capacity capacity =
         waits ? GB_CAPACITY_NONE : gb_loop_free_capacity(acceptor->loop, limit);
     if (capacity == GB_CAPACITY_AGING || capacity == GB_CAPACITY_NONE) {
@@ -318,8 +325,9 @@ static enum gb_capacity try_free_capacity(struct gb_acceptor *acceptor, enum gb_
             acceptor->limit_since_ms != 0 ? acceptor->limit_since_ms : now_ms;
         if (acceptor->queued_since_ms == 0) {
             acceptor->queued_since_ms = now_ms;
+            acceptor->dequeued = 0;
         }
-        const int64_t left_ms = wait_left_ms(acceptor, limit, capacity);
+        const int64_t left_ms = wait_left_ms(acceptor, limit, capacity, age_ms);
         int64_t due_ms = capacity == GB_CAPACITY_AGING ? gb_loop_aging_ms(acceptor->loop) : left_ms;
         due_ms = left_ms > 0 && left_ms < due_ms ? left_ms : due_ms;
         if (due_ms > 0) {

@@ -31,6 +31,7 @@ struct gb_acceptor {
     bool lacks_files;           /* its last accept failed for lack of descriptors */
     int64_t limit_since_ms;     /* libuv time when the wait for capacity began; 0: no wait */
     int64_t queued_since_ms;    /* likewise, but admissions do not end it until none is queued */
+    unsigned dequeued;          /* clients that have been admitted or refused since then */
 };
 
 /* The waiters for goblin_list_changes; see loop_save.c. */
