@@ -246,13 +246,15 @@ static uint32_t choose_padded_size(const struct gb_large *large, enum gb_txn_par
 
 /* Writes the table of the struct gb_new_level in part->arg. The next changes will search a small
  * table that lies on top of others, and soon merge it again. So if memory allows, the table also
- * goes to the block cache, and need not be read back. A shorter one is left to the engine's RAM. */
+ * goes to the block cache, and need not be read back. A shorter one is left to the engine's RAM,
+ * and a node keeps such a table in memory until its commit. */
 static int write_table(const struct gb_txn_new_part *part, struct gb_level *table)
 {
     struct gb_txn *txn = table->call->txn;
     struct gb_new_level *level = part->arg;
     const bool is_needed_soon = level->first > 0 && part->size > GB_LEVEL_READ_BYTES &&
-                                part->size <= GB_LEVEL_SMALL_TABLE_BYTES;
+                                part->size <= GB_LEVEL_SMALL_TABLE_BYTES &&
+                                !table->call->redis->options.is_node;
     if (is_needed_soon && gb_txn_require(txn, GB_TXN_ON_WORKER) &&
         gb_txn_try_reserve(txn, part->size + part->fill_bytes + GB_KIB)) {
         level->bytes = gb_txn_alloc(txn, NULL, part->size);
