@@ -353,16 +353,15 @@ static int compare_with_batch(const void *batch, const void *entry)
 
 /* Returns whether the member's rejected batch may have been acknowledged. The entry of a member
  * that was written may have been overwritten by now, but not the entry of a missing member. An
- * ordered batch may lack no member. Its mark then counts, if the list has got as far as it. */
+ * ordered batch may lack no member. Its mark then counts, if the list has got as far as it in the
+ * same run. The sequences of later runs are farther away than any distance (epochs.h). */
 static bool is_batch_in_list(const struct goblin *store, const struct gb_record *record)
 {
     const struct bytes *sequences = &store->unwritten->sequences;
+    struct batch_range range = {record->link, gb_batches_known_members(store, record)};
     if (gb_batches_is_listed(store, record)) {
-        uint64_t last = 0;
-        memcpy(&last, sequences->data + sequences->len - sizeof(last), sizeof(last));
-        return last >= record->link;
+        range.count = GB_DISTANCE_MAX;
     }
-    const struct batch_range range = {record->link, gb_batches_known_members(store, record)};
     return bsearch(&range, sequences->data, sequences->len / 8, 8, compare_with_batch) != NULL;
 }
 

@@ -191,6 +191,27 @@ static void power_cut__keeps_the_older_value_of_a_written_change(void **state)
     assert_true(undone > 0);
 }
 
+/* The change is written, but the kill comes before goblin_list_changes. */
+static void second_kill__drops_no_key_for_a_change_that_was_never_acknowledged(void **state)
+{
+    struct gb_simstore *sim = *state;
+    sim->options.defer_listing = true;
+    const uint64_t number = open_with_synced_key(sim, GOBLIN_MODE_STORE);
+    change_in_order(sim, number_in_lane(sim, 1, 0), PUT, GOBLIN_DURABILITY_NONE);
+    const struct goblin_put_options options = {.condition = GOBLIN_IN_ORDER, .nowait = true};
+    struct gb_key key;
+    assert_int_equal(
+        goblin_put(sim->store, gb_key_at(&key, number), GOBLIN_LITERAL("new"), &options, NULL),
+        GOBLIN_OK);
+    struct gb_lane *lane = &sim->store->lanes[0];
+    assert_int_equal(gb_lane_written(lane, gb_lane_serial(lane)), 0);
+    for (unsigned kill = 0; kill < 2; kill++) {
+        gb_simstore_crash(sim);
+        gb_simstore_expect(sim, number, 100, number);
+        change_in_order(sim, number_in_lane(sim, 1, 2000), PUT, GOBLIN_DURABILITY_NONE);
+    }
+}
+
 static struct gb_simstore *interrupted;
 static const struct gb_io_ops *disk_ops;
 
@@ -233,6 +254,7 @@ int main(void)
         cmocka_unit_test(first_key__is_not_dropped_for_a_later_change_of_another_key),
         cmocka_unit_test(kill__brings_back_no_older_value_after_the_ring_has_wrapped),
         cmocka_unit_test(power_cut__keeps_the_older_value_of_a_written_change),
+        GB_ON_A_SIMULATED_DISK(second_kill__drops_no_key_for_a_change_that_was_never_acknowledged),
         GB_ON_A_SIMULATED_DISK(kill__keeps_the_older_value_of_a_change_that_waits_for_the_drive),
     };
     return gb_fixture_run("undone_order", tests);
