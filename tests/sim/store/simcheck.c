@@ -47,6 +47,12 @@ static bool judge(struct simrun *run, unsigned key, const struct goblin_info *in
     if (info == NULL && !simloss_check_counted(run, key, crash)) {
         return false;
     }
+    /* An evicted object that a read-only open misses may be in the log all the same. Only the
+     * change list hides it then, which a power cut can still lose. */
+    if (info == NULL && crash == SIMCRASH_KILL && run->store->options.read_only &&
+        simloss_accept_absence(run, key, crash)) {
+        return true;
+    }
     if (simkey_survives(model, crash, info, run->now_ms)) {
         return true;
     }
