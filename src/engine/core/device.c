@@ -106,12 +106,13 @@ int gb_device_read_error(const struct goblin *store)
 }
 
 /* Returns whether the segment makes syncs fail: its data may not be durable, and the cleaner has
- * failed to move that data elsewhere. */
+ * failed to move that data elsewhere, or does not try while the drive cannot be read. `arg` is the
+ * store. */
 static bool blocks_syncs(void *arg, struct gb_segment *segment)
 {
-    (void)arg;
+    const struct gb_drive *drive = gb_store_drive(arg, segment);
     return gb_segment_is_log(segment) && gb_segment_is_at_risk(segment) &&
-           atomic_load(&segment->cleaning.error) < 0;
+           (atomic_load(&segment->cleaning.error) < 0 || gb_outage_error(&drive->read_outage) < 0);
 }
 
 int gb_device_write_error(struct goblin *store, uint32_t reserve)
@@ -133,7 +134,7 @@ int gb_device_write_error(struct goblin *store, uint32_t reserve)
             return error;
         }
     }
-    const struct gb_segment *blocking = gb_segments_visit(segments, 0, blocks_syncs, NULL);
+    const struct gb_segment *blocking = gb_segments_visit(segments, 0, blocks_syncs, store);
     return blocking != NULL ? gb_segment_error(blocking)
                             : gb_segments_creation_error(segments, reserve);
 }

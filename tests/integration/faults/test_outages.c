@@ -8,6 +8,7 @@
 #include <goblin/writer.h>
 
 #include "base/rng.h"
+#include "engine/gc/health_probe.h"
 #include "engine/log/footers.h"
 #include "engine/log/lane.h"
 #include "engine/maintenance.h"
@@ -336,6 +337,29 @@ static void write_probe__keeps_the_cached_pages_of_a_segment_whose_sync_failed(v
     expect_all(&scene);
 }
 
+/* The repair after a failed sync must read the segment, so syncs fail until reads work again. */
+static void read_outage__after_a_failed_sync_is_reported_for_writes_too(void **state)
+{
+    struct scene scene = {.sim = *state};
+    struct gb_simstore *sim = scene.sim;
+    sim->options.lanes = 1;
+    begin(&scene, 4);
+    assert_int_equal(put(&scene, 0, GOBLIN_DURABILITY_WRITTEN), GOBLIN_OK);
+    simdisk_outage(sim->disk, SYNCS, -EIO);
+    assert_int_equal(gb_segment_sync(&sim->store->segments, sim->store->lanes[0].segment), -EIO);
+    simdisk_outage(sim->disk, 0, 0);
+    gb_health_probe_tick(sim->store); /* finds that writes work */
+    simdisk_outage(sim->disk, READS, -EIO);
+    gb_outage_suspect(&sim->store->drives[0].read_outage, -EIO);
+    pass_half_a_minute(sim);
+    assert_int_equal(goblin_sync(sim->store), -EIO);
+    assert_int_equal(gb_simstore_stats(sim).reads_failing, 1);
+    assert_int_equal(gb_simstore_stats(sim).writes_failing, 1);
+    simdisk_outage(sim->disk, 0, 0);
+    recover(sim);
+    expect_all(&scene);
+}
+
 static void failed_delete__still_hides_the_value_in_a_cache(void **state)
 {
     struct gb_simstore *sim = *state;
@@ -541,6 +565,7 @@ int main(void)
             write_outage__ends_despite_a_bad_block_that_the_probe_does_not_write),
         GB_ON_A_SIMULATED_DISK(write_probe__keeps_the_cached_pages_of_a_segment_whose_sync_failed),
         GB_ON_A_SIMULATED_DISK(write_outage__ends_although_one_segment_stays_unwritable),
+        GB_ON_A_SIMULATED_DISK(read_outage__after_a_failed_sync_is_reported_for_writes_too),
         GB_ON_A_SIMULATED_DISK(failed_delete__still_hides_the_value_in_a_cache),
         GB_ON_A_SIMULATED_DISK(bad_block_after_a_crash__is_given_up_only_on_request),
         GB_ON_A_SIMULATED_DISK(bad_block_after_a_crash__brings_no_older_value_into_a_cache),
