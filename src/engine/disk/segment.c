@@ -108,26 +108,38 @@ static void remove_unfinished(struct gb_segments *segments, const struct gb_segm
     }
 }
 
+/* Opens or creates the file of a segment that has none open. Other threads look at the files of
+ * segments that are set aside, so the file is attached under the lock. */
+static int attach_file(struct gb_segments *segments, struct gb_segment *segment, bool create)
+{
+    struct gb_drive *drive = &segments->drives[segment->drive];
+    char path[4096];
+    int rc = gb_segment_path(segments, segment->slot, path, sizeof(path));
+    if (rc < 0) {
+        return rc;
+    }
+    unsigned flags = (create ? GB_OPEN_CREATE : 0u) | (drive->direct ? GB_OPEN_DIRECT : 0u);
+    flags |= drive->read_only ? GB_OPEN_READ_ONLY : 0u;
+    struct gb_file *file = NULL;
+    /* Without `create` this is the scan at open, which lists the directory once for all files. */
+    if (create) {
+        rc = gb_drive_open_file(drive, path, flags, &file);
+    } else {
+        rc = segments->io->ops->file_open(segments->io, path, flags, &file);
+    }
+    if (rc >= 0) {
+        (void)pthread_mutex_lock(&segments->lock);
+        segment->file = file;
+        drive->directory_fails = false;
+        (void)pthread_mutex_unlock(&segments->lock);
+    }
+    return rc;
+}
+
 int gb_segment_open_file(struct gb_segments *segments, struct gb_segment *segment, bool create)
 {
     struct gb_drive *drive = &segments->drives[segment->drive];
-    int rc = 0;
-    if (segment->file == NULL) {
-        char path[4096];
-        rc = gb_segment_path(segments, segment->slot, path, sizeof(path));
-        if (rc < 0) {
-            return rc;
-        }
-        unsigned flags = (create ? GB_OPEN_CREATE : 0u) | (drive->direct ? GB_OPEN_DIRECT : 0u);
-        flags |= drive->read_only ? GB_OPEN_READ_ONLY : 0u;
-        /* Without `create` this is the scan at open, which lists the directory once for all
-         * files. */
-        if (create) {
-            rc = gb_drive_open_file(drive, path, flags, &segment->file);
-        } else {
-            rc = segments->io->ops->file_open(segments->io, path, flags, &segment->file);
-        }
-    }
+    int rc = segment->file == NULL ? attach_file(segments, segment, create) : 0;
     if (rc < 0 || !create) {
         return rc;
     }
@@ -143,7 +155,9 @@ int gb_segment_open_file(struct gb_segments *segments, struct gb_segment *segmen
     }
     if (rc < 0) {
         segments->io->ops->file_close(segment->file);
+        (void)pthread_mutex_lock(&segments->lock);
         segment->file = NULL;
+        (void)pthread_mutex_unlock(&segments->lock);
     }
     return rc < 0 ? rc : 0;
 }
@@ -270,7 +284,6 @@ static void on_file_created(struct gb_segments *segments, struct gb_segment *seg
     drive->full_reported = false;
     drive->reported_error = 0;
     drive->create_error = 0;
-    drive->directory_fails = false;
     end_preparing_locked(segments, segment);
     (void)pthread_mutex_unlock(&segments->lock);
 }

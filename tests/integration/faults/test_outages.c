@@ -447,15 +447,8 @@ static void one_file_that_cannot_be_created__lets_a_cache_evict(void **state)
     assert_true(gb_simstore_stats(sim).left_disk > 0);
 }
 
-static void one_unmounted_drive__lets_a_cache_evict_on_the_other(void **state)
+static void expect_evictions_without_drive_two(struct gb_simstore *sim)
 {
-    struct gb_simstore *sim = *state;
-    sim->options.size_bytes = 64 * GB_MIB;
-    gb_simstore_open(sim);
-    for (unsigned i = 0; i < 100; i++) {
-        gb_simstore_put(sim, i, SIZE); /* opens files, through which the drive passes its probes */
-        gb_maintenance_tick(sim->store);
-    }
     assert_int_equal(sim->disk->ops->rename(sim->disk, "/two/GOBLIN", "/two/away"), 0);
     unsigned stored = 0;
     for (unsigned i = 0; i < 3000; i++) {
@@ -469,6 +462,54 @@ static void one_unmounted_drive__lets_a_cache_evict_on_the_other(void **state)
     assert_true(gb_simstore_stats(sim).left_disk > 0);
     assert_int_equal(sim->disk->ops->rename(sim->disk, "/two/away", "/two/GOBLIN"), 0);
     recover(sim);
+}
+
+static void one_unmounted_drive__lets_a_cache_evict_on_the_other(void **state)
+{
+    struct gb_simstore *sim = *state;
+    sim->options.size_bytes = 64 * GB_MIB;
+    gb_simstore_open(sim);
+    for (unsigned i = 0; i < 100; i++) {
+        gb_simstore_put(sim, i, SIZE); /* opens files, through which the drive passes its probes */
+        gb_maintenance_tick(sim->store);
+    }
+    expect_evictions_without_drive_two(sim);
+}
+
+/* Drive one loses its directory just as it needs its last file, which the probe creates later. */
+static void recovered_directory__lets_a_cache_evict_while_another_is_unmounted(void **state)
+{
+    struct gb_simstore *sim = *state;
+    sim->options.size_bytes = 64 * GB_MIB;
+    gb_simstore_open(sim);
+    struct gb_segments *segments = &sim->store->segments;
+    struct gb_segment *last = NULL;
+    for (uint32_t slot = 0; slot < sim->store->drives[0].identity.slot_count; slot++) {
+        struct gb_segment *segment = &segments->table[slot];
+        if (last == NULL && segment->file == NULL) {
+            last = segment;
+        } else {
+            assert_int_equal(gb_segment_open_file(segments, segment, true), 0);
+        }
+    }
+    assert_non_null(last);
+    assert_int_equal(sim->disk->ops->rename(sim->disk, "/one/GOBLIN", "/one/away"), 0);
+    uint64_t number = 0;
+    while (last->status != GB_SEGMENT_SET_ASIDE) {
+        struct gb_key key;
+        const struct goblin_slice name = gb_key_at(&key, ++number);
+        if (gb_store_lane(sim->store, name.data, name.len)->number == 0 || number % 16 == 0) {
+            (void)gb_simstore_try_put(sim, number, SIZE, number, GOBLIN_DURABILITY_WRITTEN);
+        }
+        assert_in_range(number, 0, 10000);
+    }
+    assert_int_equal(sim->disk->ops->rename(sim->disk, "/one/away", "/one/GOBLIN"), 0);
+    while (last->file == NULL) {
+        sim->now_ms += 1000;
+        gb_health_probe_tick(sim->store);
+        assert_in_range(++number, 0, 10000);
+    }
+    expect_evictions_without_drive_two(sim);
 }
 
 static void count_line(void *arg, enum goblin_log_level level, const char *line)
@@ -559,6 +600,7 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(directory_outage__makes_a_cache_evict_nothing),
         GB_ON_A_SIMULATED_DISK(one_file_that_cannot_be_created__lets_a_cache_evict),
         GB_ON_A_SIMULATED_DISK(one_unmounted_drive__lets_a_cache_evict_on_the_other),
+        GB_ON_A_SIMULATED_DISK(recovered_directory__lets_a_cache_evict_while_another_is_unmounted),
         GB_ON_A_SIMULATED_DISK(recurring_errors__do_not_flood_the_log),
         GB_ON_A_SIMULATED_DISK(write_outage__ends_only_once_the_drive_can_be_read_too),
         GB_ON_A_SIMULATED_DISK(
