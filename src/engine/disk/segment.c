@@ -178,14 +178,20 @@ static int on_create_failed(struct gb_segments *segments, struct gb_segment *seg
     return no_space ? -ENOSPC : error;
 }
 
-/* Makes a PREPARING segment free again, or sets it aside if its drive was retired meanwhile. */
+/* Makes a segment free again, or sets it aside if its drive was retired meanwhile. */
+static void put_back_locked(struct gb_segments *segments, struct gb_segment *segment)
+{
+    GB_ASSERT_LOCKED(&segments->lock);
+    bool retired = segments->drives[segment->drive].retired;
+    gb_segments_set_status_locked(segments, segment,
+                                  retired ? GB_SEGMENT_SET_ASIDE : GB_SEGMENT_FREE);
+}
+
 static void end_preparing_locked(struct gb_segments *segments, struct gb_segment *segment)
 {
     GB_ASSERT_LOCKED(&segments->lock);
     if (segment->status == GB_SEGMENT_PREPARING) {
-        bool retired = segments->drives[segment->drive].retired;
-        gb_segments_set_status_locked(segments, segment,
-                                      retired ? GB_SEGMENT_SET_ASIDE : GB_SEGMENT_FREE);
+        put_back_locked(segments, segment);
     }
 }
 
@@ -344,6 +350,13 @@ int gb_segments_take(struct gb_segments *segments, const struct gb_segment_reque
     (void)pthread_mutex_unlock(&segments->lock);
 
     int rc = gb_segment_open_file(segments, segment, true);
+    if (rc < 0 && request->nowait) {
+        /* Finding the cause may block. A caller that can wait meets the error if it lasts. */
+        (void)pthread_mutex_lock(&segments->lock);
+        put_back_locked(segments, segment);
+        (void)pthread_mutex_unlock(&segments->lock);
+        return rc;
+    }
     if (rc < 0) {
         int error = on_create_failed(segments, segment, rc);
         return error == 0 ? -ENOSPC : error;

@@ -107,7 +107,7 @@ struct gb_segment_request {
 
 /* Takes a free segment for a lane, with its file open and preallocated. Returns -ENOSPC if none is
  * free or its file does not fit, or another error of the file system. Except after a resource
- * error, the failed slot is set aside. */
+ * error or with `nowait`, the failed slot is set aside. */
 int gb_segments_take(struct gb_segments *segments, const struct gb_segment_request *request,
                      struct gb_segment **out);
 

@@ -296,6 +296,51 @@ static void put__that_turns_survives_failed_writes(void **state)
     }
 }
 
+static const struct gb_io_ops *disk_ops;
+static unsigned failed_sizes;
+static unsigned opened_files;
+
+static int fail_size(struct gb_file *file, uint64_t *size)
+{
+    (void)file;
+    *size = 0;
+    failed_sizes++;
+    return -EIO;
+}
+
+static int count_open(struct gb_io *io, const char *path, unsigned flags, struct gb_file **out)
+{
+    opened_files++;
+    return disk_ops->file_open(io, path, flags, out);
+}
+
+/* Opening a file can block for as long as a failing drive takes to answer. */
+static void put__opens_no_file_if_its_next_segment_fails(void **state)
+{
+    struct gb_simstore *sim = *state;
+    open_lane(sim);
+    uint64_t number = make_blocks(sim, 0);
+    struct gb_io *io = sim->store->segments.io;
+    disk_ops = io->ops;
+    struct gb_io_ops ops = *disk_ops;
+    ops.file_size = fail_size;
+    ops.file_open = count_open;
+    for (int rc = GOBLIN_OK; rc != -EAGAIN; number++) {
+        assert_int_equal(rc, GOBLIN_OK);
+        assert_in_range(number, 0, 400);
+        prepare_ahead(sim);
+        io->ops = &ops;
+        rc = put_now(sim, number, 10000);
+        io->ops = disk_ops;
+    }
+    assert_true(failed_sizes > 0);
+    assert_int_equal(opened_files, 0);
+    gb_simstore_put(sim, number - 1, 10000);
+    for (uint64_t i = 0; i < number; i++) {
+        gb_simstore_expect(sim, i, 10000, i);
+    }
+}
+
 static void put__too_large_for_a_block_is_refused(void **state)
 {
     struct gb_simstore *sim = *state;
@@ -404,6 +449,7 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(put__turns_to_a_segment_that_is_ready),
         GB_ON_A_SIMULATED_DISK(sync__waits_for_the_header_of_a_segment),
         GB_ON_A_SIMULATED_DISK(put__that_turns_survives_failed_writes),
+        GB_ON_A_SIMULATED_DISK(put__opens_no_file_if_its_next_segment_fails),
         GB_ON_A_SIMULATED_DISK(put__too_large_for_a_block_is_refused),
         GB_ON_A_SIMULATED_DISK(nowait__goes_with_no_durability_alone),
         GB_ON_A_SIMULATED_DISK(writer__that_finds_no_block_says_so_without_making_room),
