@@ -149,14 +149,14 @@ static void add_hash(struct gb_lane *lane, const void *key, size_t key_len, uint
 void gb_pending_add(struct gb_lane *lane, const void *key, size_t key_len, uint64_t sequence,
                     bool nowait)
 {
-    if (lane->store->options.kill_safe) {
+    if (gb_pending_lists_keys(lane->store)) {
+        add_hash(lane, key, key_len, sequence, nowait);
+    } else if (lane->store->options.kill_safe) {
         gb_shadows_add(lane, nowait);
-    } else if (atomic_load(&lane->store->exit.has_begun)) {
+    } else {
         /* The process may end before the record is written. An entry would then make recovery drop
          * the key's acknowledged value, so the change waits for the drive without one. */
         gb_write_through_note_unprotected(lane);
-    } else {
-        add_hash(lane, key, key_len, sequence, nowait);
     }
 }
 
