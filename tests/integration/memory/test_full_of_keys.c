@@ -12,6 +12,7 @@
 
 #include "base/rng.h"
 #include "engine/core/memory/budget.h"
+#include "engine/gc/evict_keys.h"
 #include "engine/maintenance.h"
 #include "engine/util/steps.h"
 #include "lib/seed.h"
@@ -22,6 +23,7 @@
 #define LARGE_MEMORY      (130 * GB_MIB) /* which also has larger arena blocks */
 #define DAY_MS            INT64_C(86400000)
 #define READERS_MAX       64u
+#define CLEANER_BYTES     (512 * GB_KIB)
 /* Work below these amounts is not compared: it is a few slices of the clock hand or of a scan. */
 #define FREE_STEPS        4096u
 #define FREE_BYTES        (512 * GB_KIB)
@@ -596,6 +598,45 @@ static void full_store__grants_two_readers_with_one_buffer(void **state)
     }
 }
 
+/* Evicts like a cleaner that first takes its buffers, and finds nothing to free for them. */
+static void evict_with_new_buffers(struct goblin *store)
+{
+    const uint64_t held = atomic_load(&store->budget.cleaner);
+    gb_budget_charge(store, GB_ACCOUNT_CLEANER, CLEANER_BYTES - held);
+    gb_evict_keys_for_caller(store);
+}
+
+static void reader_that_evicts__keeps_the_memory_limit(void **state)
+{
+    for (unsigned keys = 3000; keys < 7000; keys += 1000) {
+        assert_int_equal(gb_simstore_teardown(state), 0);
+        assert_int_equal(gb_simstore_setup(state), 0);
+        struct run run = {.sim = *state};
+        run.sim->options.memory_bytes = 8 * GB_MIB;
+        run.sim->options.chunk_bytes = run.sim->options.first_chunk_bytes = 0;
+        assert_int_equal(gb_simstore_try_open(run.sim, NULL), GOBLIN_OK);
+        static const char value[1000];
+        for (unsigned i = 0; i < keys; i++) {
+            assert_int_equal(goblin_put(run.sim->store, key_at(&run, i),
+                                        (struct goblin_slice){value, sizeof(value)}, NULL, NULL),
+                             GOBLIN_OK);
+        }
+        run.sim->store->evictions.key_limit.take_step = evict_with_new_buffers;
+        struct goblin_reader *readers[READERS_MAX];
+        unsigned count = 0;
+        while (gb_simstore_stats(run.sim).objects == keys) {
+            assert_int_equal(goblin_reader_create(&readers[count++], run.sim->store, NULL),
+                             GOBLIN_OK);
+            expect_limit(&run);
+            assert_int_equal(gb_residency_deficit(run.sim->store), 0);
+        }
+        gb_budget_refund(run.sim->store, GB_ACCOUNT_CLEANER, CLEANER_BYTES);
+        while (count > 0) {
+            goblin_reader_destroy(readers[--count]);
+        }
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -609,6 +650,7 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(refused_readers__make_no_put_fail),
         GB_ON_A_SIMULATED_DISK(smallest_store__holds_as_many_keys_after_they_have_expired),
         GB_ON_A_SIMULATED_DISK(full_store__grants_two_readers_with_one_buffer),
+        GB_ON_A_SIMULATED_DISK(reader_that_evicts__keeps_the_memory_limit),
         GB_ON_A_SIMULATED_DISK(full_cache__evicts_little_more_than_it_needs),
         GB_ON_A_SIMULATED_DISK(stream_in_a_full_cache__does_not_evict_for_another_grant),
         GB_ON_A_SIMULATED_DISK(hashed_store__does_no_more_work_with_ten_times_the_keys),

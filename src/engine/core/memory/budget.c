@@ -352,14 +352,18 @@ static bool grant(struct goblin *store, enum gb_budget_account use, uint64_t byt
     atomic_fetch_add(&budget->incoming_reserved, reserved);
     atomic_fetch_add(&budget->incoming, bytes - reserved);
     enum budget_verdict verdict = forced ? ALLOWED : ask_keys(store, account, bytes, true);
+    uint64_t owed = bytes;
     while (verdict == REFUSED && evicts && may_evict_for(store, account, 0) &&
            (gb_budget_stop_warmer(store) || gb_key_limit_await(store))) {
         verdict = ask_keys(store, account, bytes, true);
+        /* Until the keys were evicted, the hand may have been unable to free the buffers that the
+         * cleaner took meanwhile. Nobody else would free them before this caller returns. */
+        owed = gb_max(bytes, excess(gb_residency_deficit(store), deficit));
     }
     bool granted = verdict != REFUSED;
     if (granted) {
         gb_store_tighten(store);
-        granted = gb_residency_shrink(store, deficit, bytes) || forced;
+        granted = gb_residency_shrink(store, deficit, owed) || forced;
     }
     if (granted && verdict == ALLOWED_AS_LAST_READER) {
         atomic_store(&store->budget.has_last_reader, true);
