@@ -335,6 +335,7 @@ static void put__opens_no_file_if_its_next_segment_fails(void **state)
     }
     assert_true(failed_sizes > 0);
     assert_int_equal(opened_files, 0);
+    assert_int_equal(gb_segments_used_count(&sim->store->segments), 1);
     gb_simstore_put(sim, number - 1, 10000);
     for (uint64_t i = 0; i < number; i++) {
         gb_simstore_expect(sim, i, 10000, i);
