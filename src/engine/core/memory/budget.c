@@ -321,6 +321,15 @@ static bool may_evict_for(const struct goblin *store, const _Atomic uint64_t *ac
                bytes + (uint64_t)MIN_KEY_BLOCKS * store->arena.block_bytes;
 }
 
+/* Returns by how much the arena's deficit has grown for bytes that no grant is about to free. While
+ * a grant waits for the eviction of keys, the cleaner may take its buffers and find nothing to free
+ * for them. Other grants free their own incoming bytes, which may not fit beside the keys yet. */
+static uint64_t unpaid_bytes(struct goblin *store, uint64_t earlier_deficit)
+{
+    const uint64_t growth = excess(gb_residency_deficit(store), earlier_deficit);
+    return excess(growth, atomic_load(&store->budget.incoming));
+}
+
 /* Does the work of gb_budget_take, but charges only the counter of the whole. It announces the
  * bytes as `incoming`, checks that the keys still fit, shrinks the arena, and then charges the
  * account, which may not exceed `max_bytes`. If that is UINT64_MAX, the grant is *forced*: the
@@ -352,18 +361,19 @@ static bool grant(struct goblin *store, enum gb_budget_account use, uint64_t byt
     atomic_fetch_add(&budget->incoming_reserved, reserved);
     atomic_fetch_add(&budget->incoming, bytes - reserved);
     enum budget_verdict verdict = forced ? ALLOWED : ask_keys(store, account, bytes, true);
-    uint64_t owed = bytes;
+    uint64_t unpaid = 0;
     while (verdict == REFUSED && evicts && may_evict_for(store, account, 0) &&
            (gb_budget_stop_warmer(store) || gb_key_limit_await(store))) {
         verdict = ask_keys(store, account, bytes, true);
-        /* Until the keys were evicted, the hand may have been unable to free the buffers that the
-         * cleaner took meanwhile. Nobody else would free them before this caller returns. */
-        owed = gb_max(bytes, excess(gb_residency_deficit(store), deficit));
+        unpaid = unpaid_bytes(store, deficit);
     }
     bool granted = verdict != REFUSED;
     if (granted) {
         gb_store_tighten(store);
-        granted = gb_residency_shrink(store, deficit, owed) || forced;
+        granted = gb_residency_shrink(store, deficit, bytes) || forced;
+    }
+    if (granted && unpaid > 0) {
+        (void)gb_residency_shrink(store, deficit, unpaid);
     }
     if (granted && verdict == ALLOWED_AS_LAST_READER) {
         atomic_store(&store->budget.has_last_reader, true);
