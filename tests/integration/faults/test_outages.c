@@ -483,16 +483,15 @@ static void recovered_directory__lets_a_cache_evict_while_another_is_unmounted(v
     sim->options.size_bytes = 64 * GB_MIB;
     gb_simstore_open(sim);
     struct gb_segments *segments = &sim->store->segments;
-    struct gb_segment *last = NULL;
-    for (uint32_t slot = 0; slot < sim->store->drives[0].identity.slot_count; slot++) {
-        struct gb_segment *segment = &segments->table[slot];
-        if (last == NULL && segment->file == NULL) {
-            last = segment;
-        } else {
-            assert_int_equal(gb_segment_open_file(segments, segment, true), 0);
-        }
+    const struct gb_segment *end = &segments->table[sim->store->drives[0].identity.slot_count];
+    struct gb_segment *last = segments->table;
+    while (last->file != NULL) {
+        last++;
     }
-    assert_non_null(last);
+    assert_true(last < end);
+    for (struct gb_segment *segment = last + 1; segment < end; segment++) {
+        assert_int_equal(gb_segment_open_file(segments, segment, true), 0);
+    }
     assert_int_equal(sim->disk->ops->rename(sim->disk, "/one/GOBLIN", "/one/away"), 0);
     uint64_t number = 0;
     while (last->status != GB_SEGMENT_SET_ASIDE) {
