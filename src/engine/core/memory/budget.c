@@ -323,7 +323,7 @@ static bool may_evict_for(const struct goblin *store, const _Atomic uint64_t *ac
 
 /* Returns by how much the arena's deficit has grown for bytes that no grant is about to free. While
  * a grant waits for the eviction of keys, the cleaner may take its buffers and find nothing to free
- * for them. Other grants free their own incoming bytes, which may not fit beside the keys yet. */
+ * for them. Other grants free their own incoming bytes, for which keys may still have to go. */
 static uint64_t unpaid_bytes(struct goblin *store, uint64_t earlier_deficit)
 {
     const uint64_t growth = excess(gb_residency_deficit(store), earlier_deficit);
