@@ -244,6 +244,14 @@ static bool awaits_lent_slots(const struct gb_acceptor *acceptor, enum gb_limits
            gb_socket_budget_lent_slots(&acceptor->loop->limits->sockets) > 0;
 }
 
+/* A burst of requests can fill the pool for a moment, although the connections fit. Once clients
+ * are being refused, the peak has lasted too long to wait for. */
+static bool awaits_end_of_peak(const struct gb_acceptor *acceptor, enum gb_limits_kind limit)
+{
+    return limit == GB_LIMITS_MEMORY && can_refuse(acceptor) && !acceptor->stopped &&
+           gb_limits_is_at_peak(acceptor->loop->limits, acceptor->reservation_bytes);
+}
+
 /* Returns how long new clients wait for capacity that could not be freed at once. */
 static int64_t capacity_wait_ms(const struct gb_acceptor *acceptor, enum gb_limits_kind limit,
                                 enum gb_capacity capacity)
@@ -251,10 +259,7 @@ static int64_t capacity_wait_ms(const struct gb_acceptor *acceptor, enum gb_limi
     if (capacity == GB_CAPACITY_AGING && acceptor->listener->protocol->first_request_ms > 0) {
         return acceptor->listener->protocol->first_request_ms + PEAK_WAIT_MS;
     }
-    /* A burst of requests can fill the pool for a moment, although the connections fit. Once
-     * clients are being refused, the peak has lasted too long to wait for. */
-    if (limit == GB_LIMITS_MEMORY && can_refuse(acceptor) && !acceptor->stopped &&
-        gb_limits_is_at_peak(acceptor->loop->limits, acceptor->reservation_bytes)) {
+    if (awaits_end_of_peak(acceptor, limit)) {
         return PEAK_WAIT_MS;
     }
     if (awaits_lent_slots(acceptor, limit)) {
@@ -308,17 +313,31 @@ static int64_t wait_left_ms(const struct gb_acceptor *acceptor, enum gb_limits_k
     return own_left_ms < left_ms ? own_left_ms : left_ms;
 }
 
+/* Frees capacity, but closes no connection for capacity that is about to come back. At a peak,
+ * recently used connections are kept for the first half of the client's wait. The second half
+ * leaves time to close some before the client is refused. */
+static enum gb_capacity free_capacity(struct gb_acceptor *acceptor, enum gb_limits_kind limit,
+                                      int64_t age_ms)
+{
+    const bool may_wait = wait_left_ms(acceptor, limit, GB_CAPACITY_NONE, age_ms) > 0;
+    if (may_wait && awaits_lent_slots(acceptor, limit)) {
+        return GB_CAPACITY_NONE;
+    }
+    enum gb_capacity capacity = gb_loop_free_unused_capacity(acceptor->loop, limit);
+    if (capacity != GB_CAPACITY_NONE ||
+        (may_wait && awaits_end_of_peak(acceptor, limit) && age_ms < PEAK_WAIT_MS / 2)) {
+        return capacity;
+    }
+    return gb_loop_close_recent(acceptor->loop);
+}
+
 /* Tries to free capacity for a waiting client. Returns GB_CAPACITY_FREED, GB_CAPACITY_NONE, or
  * GB_CAPACITY_PENDING, in which case the acceptor has paused and will retry shortly. */
 static enum gb_capacity try_free_capacity(struct gb_acceptor *acceptor, enum gb_limits_kind limit)
 {
     int64_t now_ms = (int64_t)uv_now(&acceptor->loop->uv);
     const int64_t age_ms = client_age_ms(acceptor);
-    /* No connection is evicted for a slot that is about to come back. */
-    const bool waits = awaits_lent_slots(acceptor, limit) &&
-                       wait_left_ms(acceptor, limit, GB_CAPACITY_NONE, age_ms) > 0;
-    enum gb_capacity capacity =
-        waits ? GB_CAPACITY_NONE : gb_loop_free_capacity(acceptor->loop, limit);
+    enum gb_capacity capacity = free_capacity(acceptor, limit, age_ms);
     if (capacity == GB_CAPACITY_AGING || capacity == GB_CAPACITY_NONE) {
         /* The clients in the backlog share this wait, until one is admitted or none is left. */
         acceptor->limit_since_ms =

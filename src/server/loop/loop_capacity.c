@@ -346,31 +346,45 @@ int64_t gb_loop_aging_ms(struct gb_loop *loop)
     return (int64_t)(gb_max(oldest_ms + SHORT_IDLE_MS, now_ms + 1) - now_ms);
 }
 
-enum gb_capacity gb_loop_free_capacity(struct gb_loop *loop, enum gb_limits_kind limit)
+/* Returns the loop whose connection has been idle for longest, and sets *since_ms to when that
+ * became idle, or to INT64_MAX if no connection is idle. */
+static struct gb_loop *find_oldest_idle(struct gb_loop *loop, int64_t *since_ms)
 {
     const struct gb_context *context = loop->context;
     struct gb_loop *owner = loop;
-    int64_t oldest_ms = oldest_idle_since(loop);
-    /* Find the loop with the oldest idle connection. */
+    *since_ms = oldest_idle_since(loop);
     for (unsigned i = 0; i < context->loop_count; i++) {
-        int64_t since_ms = oldest_idle_since(context->loops[i]);
-        if (since_ms < oldest_ms) {
+        int64_t other_ms = oldest_idle_since(context->loops[i]);
+        if (other_ms < *since_ms) {
             owner = context->loops[i];
-            oldest_ms = since_ms;
+            *since_ms = other_ms;
         }
     }
+    return owner;
+}
+
+enum gb_capacity gb_loop_free_unused_capacity(struct gb_loop *loop, enum gb_limits_kind limit)
+{
     if (limit == GB_LIMITS_MEMORY && loop->limits->set.keys == GB_LIMITS_KEYS_BOUNDED &&
         borrow_step(loop)) {
         return GB_CAPACITY_FREED;
     }
-    int64_t now_ms = (int64_t)uv_now(&loop->uv);
-    if (oldest_ms <= now_ms - LONG_IDLE_MS) {
+    int64_t oldest_ms = 0;
+    struct gb_loop *owner = find_oldest_idle(loop, &oldest_ms);
+    if (oldest_ms <= (int64_t)uv_now(&loop->uv) - LONG_IDLE_MS) {
         return evict_from(loop, owner, LONG_IDLE_MS);
     }
     if (limit == GB_LIMITS_MEMORY && borrow_step(loop)) {
         return GB_CAPACITY_FREED;
     }
-    if (oldest_ms <= now_ms - SHORT_IDLE_MS) {
+    return GB_CAPACITY_NONE;
+}
+
+enum gb_capacity gb_loop_close_recent(struct gb_loop *loop)
+{
+    int64_t oldest_ms = 0;
+    struct gb_loop *owner = find_oldest_idle(loop, &oldest_ms);
+    if (oldest_ms <= (int64_t)uv_now(&loop->uv) - SHORT_IDLE_MS) {
         return evict_from(loop, owner, SHORT_IDLE_MS);
     }
     return oldest_ms != INT64_MAX ? GB_CAPACITY_AGING : GB_CAPACITY_NONE;

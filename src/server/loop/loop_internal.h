@@ -168,9 +168,11 @@ enum gb_capacity {
 };
 
 void gb_loop_capacity_init(struct gb_loop *loop);
-/* Tries to relieve `limit` for a new connection, by closing idle connections or borrowing
- * memory. */
-enum gb_capacity gb_loop_free_capacity(struct gb_loop *loop, enum gb_limits_kind limit);
+/* Tries to relieve `limit` for a new connection, by closing connections that have long been idle or
+ * by borrowing memory. Never returns GB_CAPACITY_AGING. */
+enum gb_capacity gb_loop_free_unused_capacity(struct gb_loop *loop, enum gb_limits_kind limit);
+/* Tries to close a connection that has only just become idle, as the last resort. */
+enum gb_capacity gb_loop_close_recent(struct gb_loop *loop);
 /* After GB_CAPACITY_AGING, returns how soon an idle connection may be closed. */
 int64_t gb_loop_aging_ms(struct gb_loop *loop);
 /* Borrows memory from the store for transfers in progress, or returns memory that is no longer

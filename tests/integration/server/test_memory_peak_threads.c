@@ -3,6 +3,7 @@
 #include <unistd.h>
 
 #include "lib/serve.h"
+#include "server/conn/conn_end.h"
 #include "server/http/http.h"
 #include "server/loop/retry.h"
 #include "server/memcache/memcache.h"
@@ -82,7 +83,7 @@ static void clients__are_refused_if_the_peak_lasts(void **state)
 }
 
 /* Opens an HTTP connection, and then fills the pool up to the level of requests. */
-static int open_before_peak(struct gb_serve *serve, uint64_t *bytes)
+static int open_idle_before_peak(struct gb_serve *serve, uint64_t *bytes)
 {
     static const struct gb_http_options http = {};
     *bytes = start_at_peak(serve, &gb_http_protocol, &http);
@@ -90,6 +91,46 @@ static int open_before_peak(struct gb_serve *serve, uint64_t *bytes)
     int fd = gb_client_open(serve);
     gb_await(gb_serve_counter(serve, GB_METRICS_accepted) == 1);
     assert_true(gb_limits_take(&serve->server->limits, *bytes));
+    return fd;
+}
+
+/* A client that has connected but not yet sent its request would not retry after a close. */
+static void a_short_peak__closes_no_recent_connection(void **state)
+{
+    static const char request[] = "GET /k HTTP/1.1\r\nHost: a\r\n\r\n";
+    struct gb_serve *serve = *state;
+    uint64_t bytes = 0;
+    int fd = open_idle_before_peak(serve, &bytes);
+    expect_service_after_peak(serve, bytes, request, "HTTP/1.1 404");
+    assert_int_equal(gb_serve_ended(serve, GB_CONN_END_evicted), 0);
+    gb_client_say(fd, request);
+    gb_client_expect(fd, "HTTP/1.1 404");
+    (void)close(fd);
+}
+
+static void a_lasting_peak__closes_an_idle_connection_for_a_new_one(void **state)
+{
+    struct gb_serve *serve = *state;
+    uint64_t bytes = 0;
+    int idle_fd = open_idle_before_peak(serve, &bytes);
+    struct gb_limits *limits = &serve->server->limits;
+    gb_limits_give(limits, bytes);
+    bytes =
+        gb_shares_level(GB_LIMITS_LEVEL_CONNECTION, gb_limits_budget(limits)) - limits->fixed_bytes;
+    assert_true(gb_limits_take_fixed(limits, bytes, GB_LIMITS_LEVEL_CONNECTION));
+    int fd = gb_client_open(serve);
+    gb_client_say(fd, "GET /k HTTP/1.1\r\nHost: a\r\n\r\n");
+    gb_client_expect(fd, "HTTP/1.1 404");
+    gb_client_expect_end(idle_fd);
+    (void)close(fd);
+    (void)close(idle_fd);
+    gb_loop_give_fixed(serve->server->context.loops[0], bytes);
+}
+
+/* Like open_idle_before_peak, but also sends a request, which has to wait. */
+static int open_before_peak(struct gb_serve *serve, uint64_t *bytes)
+{
+    int fd = open_idle_before_peak(serve, bytes);
     gb_client_say(fd, "GET /k HTTP/1.1\r\nHost: a\r\n\r\n");
     gb_await(gb_serve_counter(serve, GB_METRICS_waits_bytes) == 1);
     return fd;
@@ -176,6 +217,8 @@ int main(void)
         ON_SERVER(a_memcached_client__waits_for_a_short_peak),
         ON_SERVER(an_http_client__waits_for_a_short_peak),
         ON_SERVER(clients__are_refused_if_the_peak_lasts),
+        ON_SERVER(a_short_peak__closes_no_recent_connection),
+        ON_SERVER(a_lasting_peak__closes_an_idle_connection_for_a_new_one),
         ON_SERVER(a_request__waits_for_its_reservation),
         ON_SERVER(waiters__need_no_timer_and_do_not_block_each_other),
         ON_SERVER(a_request__is_refused_if_its_reservation_stays_unavailable),
