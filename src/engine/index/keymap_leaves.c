@@ -350,6 +350,17 @@ bool gb_keymap_remove_locked(struct gb_keymap *map, struct goblin_slice key)
     return position.found;
 }
 
+/* Estimates whether the window's entries fit in fewer leaves, without joining them. */
+static bool fits_in_fewer_leaves(const struct gb_keymap *map, const struct leaf_window *window)
+{
+    uint64_t limit = 0;
+    for (uint32_t i = 0; i < window->count; i++) {
+        struct gb_keylist list = gb_keytree_list(gb_keytree_node(&map->tree, window->leaves[i]));
+        limit = gb_max(limit, leaf_limit(gb_keylist_entry(&list, 0).next));
+    }
+    return window->used <= (window->count - 1) * limit * SHARED_FILL / GB_KEYMAP_FULL;
+}
+
 void gb_keymap_merge_locked(struct gb_keymap *map, struct goblin_slice key)
 {
     if (map->tree.root == GB_KEYPAGES_NONE) {
@@ -357,13 +368,21 @@ void gb_keymap_merge_locked(struct gb_keymap *map, struct goblin_slice key)
     }
     struct gb_keypath path;
     struct leaf_window window;
-    (void)gb_keytree_descend(&map->tree, key, &path);
+    const struct gb_keynode *leaf = gb_keytree_descend(&map->tree, key, &path);
     select_neighbourhood(map, &path, &window);
     /* Repacking pays if it frees at least the smallest leaf. */
     uint32_t smaller = window.capacity - leaf_limit(0);
-    if (window.used <= smaller * SHARED_FILL / GB_KEYMAP_FULL) {
+    if (window.used > smaller * SHARED_FILL / GB_KEYMAP_FULL) {
+        return;
+    }
+    if (fits_in_fewer_leaves(map, &window)) {
         join_leaves(map, &path, NULL, &window);
         repack(map, &path, &window, count_leaves(&window.list, SHARED_FILL), GB_KEYMAP_FULL);
+    } else {
+        /* An enlarged leaf can shrink by itself, for a third of the copying. */
+        const struct gb_keylist entries = copy_for_editing(map, leaf);
+        gb_steps_count(0, entries.used);
+        store_edited(map, &path, &entries, leaf->count);
     }
 }
 

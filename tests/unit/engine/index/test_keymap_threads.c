@@ -14,6 +14,7 @@
 #include "base/assert.h"
 #include "base/bits.h"
 #include "engine/index/keymap_internal.h"
+#include "engine/util/steps.h"
 #include "lib/seed.h"
 
 #define THREADS 3u
@@ -292,6 +293,29 @@ static void leaves__stay_well_filled(void **state)
     model_fini(&model);
 }
 
+/* A leaf of long keys holds about eight. Its neighbours stay full here, so it cannot be merged. */
+static void long_leaf__shrinks_without_copying_its_neighbours(void **state)
+{
+    (void)state;
+    enum { KEY_BYTES = 400, KEYS = 100 };
+    struct gb_keymap *map = NULL;
+    assert_int_equal(gb_keymap_create(&map, 64 * GB_MIB), 0);
+    unsigned char key[KEY_BYTES] = {};
+    const unsigned char value[GB_KEYMAP_VALUE_MAX] = {20};
+    unsigned char old[GB_KEYMAP_VALUE_MAX];
+    for (key[0] = 0; key[0] < KEYS; key[0]++) {
+        assert_false(gb_keymap_put(map, (struct goblin_slice){key, KEY_BYTES}, value, old));
+    }
+    const uint64_t full_bytes = gb_keypages_allocated_bytes(&map->tree.pages);
+    const struct gb_steps start = gb_steps_get();
+    for (key[0] = KEYS / 2; key[0] < KEYS / 2 + 6; key[0]++) {
+        assert_true(gb_keymap_remove(map, (struct goblin_slice){key, KEY_BYTES}));
+    }
+    assert_true(gb_keypages_allocated_bytes(&map->tree.pages) < full_bytes);
+    assert_in_range(gb_steps_since(start).moved_bytes, 0, 12 * KEY_BYTES);
+    gb_keymap_destroy(map);
+}
+
 /* Long keys have many more leaves than their number suggests, which the weights must make up
  * for. */
 static void samples__represent_the_keys_by_their_weights(void **state)
@@ -378,6 +402,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(keymap__holds_what_the_array_holds),
         cmocka_unit_test(leaves__stay_well_filled),
+        cmocka_unit_test(long_leaf__shrinks_without_copying_its_neighbours),
         cmocka_unit_test(samples__represent_the_keys_by_their_weights),
         cmocka_unit_test(keymap__keeps_the_changes_of_several_threads),
     };
