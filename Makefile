@@ -29,7 +29,7 @@ export PATH := $(CURDIR)/build/toolchain/bin:$(PATH)
 .NOTPARALLEL:
 .PHONY: help help-all build demo test test-all check quick full units
 .PHONY: asan tsan tidy fuzz fuzz-brief coverage sim soak crash restarts netkills netfuzz differences
-.PHONY: busy sanitize asan-quick tsan-brief ci-builds tidy-newest
+.PHONY: busy sanitize asan-quick ci-builds tidy-newest
 .PHONY: redis-sim
 .PHONY: cluster cluster-sim cluster-chaos netmany jitter pressure throttled clients format install clean
 .PHONY: cache-tests proxy-traffic need-build need-demo need-format need-check need-test need-test-all need-clients
@@ -88,16 +88,12 @@ tsan: need-test-all ## the threaded tests again under the thread sanitizer
 sanitize: need-test-all ## both sanitizers on the tests of a part: make sanitize PART=src/engine
 	@scripts/sanitize $(PART)
 
-# The shorter forms of asan, tsan, sanitizer-builds and tidy that .ci/run uses.
+# The shorter forms of asan, sanitizer-builds and tidy that .ci/run uses.
 asan-quick: need-test-all
 	scripts/run-tests asan --tier quick
 
-tsan-brief: need-test-all
-	scripts/run-tests tsan --tier brief
-
 ci-builds: need-test-all
 	scripts/build asan quick
-	scripts/build tsan brief
 
 tidy-newest: need-test-all
 	scripts/tidy --analyze-newest 150

@@ -5,14 +5,12 @@
 #   quick, full   the tier: quick (`make test`) unless tiers.txt says otherwise
 #   threads       has threads or concurrent in its name, or that mark in tiers.txt;
 #                 the thread sanitizer runs it again
-#   brief         has the label threads, and is not marked slow-tsan; CI runs it under that sanitizer
 #   seeded        reads GOBLIN_SEED; `make soak` runs it with a fresh one
 #   tests/...     the path of its source, for scripts/sanitize
-# Each test has a target of its name, which builds what it needs. The targets `quick`, `threaded` and
-# `brief` do that for the tests with those labels, and `nothing` lets scripts/build only configure.
+# Each test has a target of its name, which builds what it needs. The targets `quick` and
+# `threaded` do that for the tests with those labels, and `nothing` lets scripts/build only configure.
 pkg_check_modules(CMOCKA REQUIRED IMPORTED_TARGET cmocka)
 add_custom_target(threaded)
-add_custom_target(brief)
 add_custom_target(quick)
 add_custom_target(nothing)
 get_property(products DIRECTORY ${CMAKE_SOURCE_DIR} PROPERTY BUILDSYSTEM_TARGETS)
@@ -21,7 +19,7 @@ add_dependencies(quick ${products})
 set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS tiers.txt)
 file(STRINGS tiers.txt tier_lines REGEX "^[^#]")
 foreach(line ${tier_lines})
-    if(NOT line MATCHES "^(alone|full|long|manual|no-emulator|no-sanitizer|slow-tsan|threads) +([^ ]+) +[^ ]")
+    if(NOT line MATCHES "^(alone|full|long|manual|no-emulator|no-sanitizer|threads) +([^ ]+) +[^ ]")
         message(FATAL_ERROR "tiers.txt: expected a mark, a name and a reason: ${line}")
     endif()
     list(APPEND listed_${CMAKE_MATCH_1} ${CMAKE_MATCH_2})
@@ -87,11 +85,6 @@ function(goblin_add_test test label timeout_s source)
     if(threaded OR test MATCHES "threads|concurrent")
         list(APPEND labels threads)
         list(APPEND groups threaded)
-        goblin_listed(slow slow-tsan ${test})
-        if(NOT slow)
-            list(APPEND labels brief)
-            list(APPEND groups brief)
-        endif()
     endif()
     foreach(group ${groups})
         add_dependencies(${group} ${test})

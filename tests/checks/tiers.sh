@@ -23,7 +23,6 @@ passes 'there are tests' test -s "$root/all"
 passes 'each is in one tier' diff "$root/all" <({ listed -L '^quick$' && listed -L '^full$'; } | sort)
 passes 'each has a target of its name' test -z "$(sed -E 's|.*/(.*)\.dir$|\1|' \
     "$GOBLIN_BUILD/CMakeFiles/TargetDirectories.txt" | sort | comm -13 - "$root/all")"
-passes 'the brief ones are threaded' diff <(listed -L '^brief$') <(listed -L '^brief$' -L '^threads$')
 
 # A build without libraft lacks the tests of the cluster.
 if grep -q '^cluster_' "$root/all"; then
