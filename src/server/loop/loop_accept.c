@@ -313,9 +313,23 @@ static int64_t wait_left_ms(const struct gb_acceptor *acceptor, enum gb_limits_k
     return own_left_ms < left_ms ? own_left_ms : left_ms;
 }
 
-/* Frees capacity, but closes no connection for capacity that is about to come back. At a peak,
- * recently used connections are kept for the first half of the client's wait. The second half
- * leaves time to close some before the client is refused. */
+/* Call at a peak. It counts as lasting once a client has waited in vain for half of PEAK_WAIT_MS,
+ * which leaves the other half to close connections for that client. It stays so until no client has
+ * met it for REFUSING_MS. */
+static bool is_peak_lasting(struct gb_loop *loop, int64_t age_ms)
+{
+    _Atomic int64_t *until_ms = &loop->limits->lasting_peak_until_ms;
+    const int64_t now_ms = (int64_t)uv_now(&loop->uv);
+    if (age_ms < PEAK_WAIT_MS / 2 &&
+        now_ms >= atomic_load_explicit(until_ms, memory_order_relaxed)) {
+        return false;
+    }
+    atomic_store_explicit(until_ms, now_ms + REFUSING_MS, memory_order_relaxed);
+    return true;
+}
+
+/* Frees capacity, but closes no recently used connection for capacity that is about to come back:
+ * a lent slot, or the memory of a short peak. */
 static enum gb_capacity free_capacity(struct gb_acceptor *acceptor, enum gb_limits_kind limit,
                                       int64_t age_ms)
 {
@@ -323,9 +337,12 @@ static enum gb_capacity free_capacity(struct gb_acceptor *acceptor, enum gb_limi
     if (may_wait && awaits_lent_slots(acceptor, limit)) {
         return GB_CAPACITY_NONE;
     }
-    enum gb_capacity capacity = gb_loop_free_unused_capacity(acceptor->loop, limit);
-    if (capacity != GB_CAPACITY_NONE ||
-        (may_wait && awaits_end_of_peak(acceptor, limit) && age_ms < PEAK_WAIT_MS / 2)) {
+    bool is_short_peak = false;
+    if (awaits_end_of_peak(acceptor, limit)) {
+        is_short_peak = !is_peak_lasting(acceptor->loop, age_ms);
+    }
+    const enum gb_capacity capacity = gb_loop_free_unused_capacity(acceptor->loop, limit);
+    if (capacity != GB_CAPACITY_NONE || (may_wait && is_short_peak)) {
         return capacity;
     }
     return gb_loop_close_recent(acceptor->loop);

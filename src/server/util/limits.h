@@ -149,9 +149,10 @@ struct gb_limits {
     _Atomic unsigned stopped_sockets;
     /* No shortage of that kind is logged before this time. */
     _Atomic int64_t quiet_until_ms[GB_LIMITS_KINDS];
-    _Atomic int64_t watch_shortage_ms; /* when a watch last found no memory for its output */
-    _Atomic int64_t refusing_until_ms; /* a client or a watch was refused shortly before this */
-    _Atomic int64_t paced_until_us;    /* see gb_limits_allow_refusal */
+    _Atomic int64_t watch_shortage_ms;     /* when a watch last found no memory for its output */
+    _Atomic int64_t refusing_until_ms;     /* a client or a watch was refused shortly before this */
+    _Atomic int64_t lasting_peak_until_ms; /* libuv time; see is_peak_lasting in loop_accept.c */
+    _Atomic int64_t paced_until_us;        /* see gb_limits_allow_refusal */
 };
 
 /* Initializes the limits, with defaults for a server whose total memory is `memory_bytes`. */

@@ -1,5 +1,6 @@
 /* New clients while requests in progress hold the network memory: they wait for a short peak to
  * pass, and are refused if it lasts. */
+#include <stdlib.h>
 #include <unistd.h>
 
 #include "lib/serve.h"
@@ -108,7 +109,17 @@ static void a_short_peak__closes_no_recent_connection(void **state)
     (void)close(fd);
 }
 
-static void a_lasting_peak__closes_an_idle_connection_for_a_new_one(void **state)
+/* Returns a new connection on which a request has been answered. */
+static int open_and_request(struct gb_serve *serve)
+{
+    int fd = gb_client_open(serve);
+    gb_client_say(fd, "GET /k HTTP/1.1\r\nHost: a\r\n\r\n");
+    gb_client_expect(fd, "HTTP/1.1 404");
+    return fd;
+}
+
+/* Only the first new client waits for the peak to end. The second would wait at least 500 ms. */
+static void a_lasting_peak__closes_idle_connections_for_new_ones(void **state)
 {
     struct gb_serve *serve = *state;
     uint64_t bytes = 0;
@@ -118,13 +129,21 @@ static void a_lasting_peak__closes_an_idle_connection_for_a_new_one(void **state
     bytes =
         gb_shares_level(GB_LIMITS_LEVEL_CONNECTION, gb_limits_budget(limits)) - limits->fixed_bytes;
     assert_true(gb_limits_take_fixed(limits, bytes, GB_LIMITS_LEVEL_CONNECTION));
-    int fd = gb_client_open(serve);
-    gb_client_say(fd, "GET /k HTTP/1.1\r\nHost: a\r\n\r\n");
-    gb_client_expect(fd, "HTTP/1.1 404");
+    int first_fd = open_and_request(serve);
     gb_client_expect_end(idle_fd);
-    (void)close(fd);
+    assert_true(limits->lasting_peak_until_ms > 0);
+    const uint64_t start_ns = uv_hrtime();
+    int second_fd = open_and_request(serve);
+    const uint64_t waited_ms = (uv_hrtime() - start_ns) / 1000000;
+    gb_await(gb_serve_ended(serve, GB_CONN_END_evicted) == 2);
+    (void)close(second_fd);
+    (void)close(first_fd);
     (void)close(idle_fd);
     gb_loop_give_fixed(serve->server->context.loops[0], bytes);
+    const char *bounds = getenv("GOBLIN_TIME_BOUNDS");
+    if (bounds != NULL && bounds[0] == '1') {
+        assert_in_range(waited_ms, 0, 450);
+    }
 }
 
 /* Like open_idle_before_peak, but also sends a request, which has to wait. */
@@ -218,7 +237,7 @@ int main(void)
         ON_SERVER(an_http_client__waits_for_a_short_peak),
         ON_SERVER(clients__are_refused_if_the_peak_lasts),
         ON_SERVER(a_short_peak__closes_no_recent_connection),
-        ON_SERVER(a_lasting_peak__closes_an_idle_connection_for_a_new_one),
+        ON_SERVER(a_lasting_peak__closes_idle_connections_for_new_ones),
         ON_SERVER(a_request__waits_for_its_reservation),
         ON_SERVER(waiters__need_no_timer_and_do_not_block_each_other),
         ON_SERVER(a_request__is_refused_if_its_reservation_stays_unavailable),
