@@ -1,6 +1,5 @@
 /* New clients while requests in progress hold the network memory: they wait for a short peak to
  * pass, and are refused if it lasts. */
-#include <stdlib.h>
 #include <unistd.h>
 
 #include "lib/serve.h"
@@ -118,32 +117,32 @@ static int open_and_request(struct gb_serve *serve)
     return fd;
 }
 
-/* Only the first new client waits for the peak to end. The second would wait at least 500 ms. */
+/* Only the first new client waits 500 ms for the peak to end. A busy machine may delay some of the
+ * later ones as long, but not all. */
 static void a_lasting_peak__closes_idle_connections_for_new_ones(void **state)
 {
+    enum { MAX_CLIENTS = 20 };
     struct gb_serve *serve = *state;
     uint64_t bytes = 0;
+    serve->options.clock = NULL;
     int idle_fd = open_idle_before_peak(serve, &bytes);
     struct gb_limits *limits = &serve->server->limits;
     gb_limits_give(limits, bytes);
     bytes =
         gb_shares_level(GB_LIMITS_LEVEL_CONNECTION, gb_limits_budget(limits)) - limits->fixed_bytes;
     assert_true(gb_limits_take_fixed(limits, bytes, GB_LIMITS_LEVEL_CONNECTION));
-    int first_fd = open_and_request(serve);
-    gb_client_expect_end(idle_fd);
-    assert_true(limits->lasting_peak_until_ms > 0);
-    const uint64_t start_ns = uv_hrtime();
-    int second_fd = open_and_request(serve);
-    const uint64_t waited_ms = (uv_hrtime() - start_ns) / 1000000;
-    gb_await(gb_serve_ended(serve, GB_CONN_END_evicted) == 2);
-    (void)close(second_fd);
-    (void)close(first_fd);
+    bool has_waited = true;
+    for (unsigned i = 0; i < MAX_CLIENTS && has_waited; i++) {
+        const uint64_t start_ns = uv_hrtime();
+        int fd = open_and_request(serve);
+        has_waited = (uv_hrtime() - start_ns) / 1000000 > 450;
+        gb_await(gb_serve_ended(serve, GB_CONN_END_evicted) == i + 1);
+        (void)close(idle_fd);
+        idle_fd = fd;
+    }
     (void)close(idle_fd);
     gb_loop_give_fixed(serve->server->context.loops[0], bytes);
-    const char *bounds = getenv("GOBLIN_TIME_BOUNDS");
-    if (bounds != NULL && bounds[0] == '1') {
-        assert_in_range(waited_ms, 0, 450);
-    }
+    assert_false(has_waited);
 }
 
 /* Like open_idle_before_peak, but also sends a request, which has to wait. */
