@@ -35,6 +35,7 @@ enum gb_option_kind {
  * whole. */
 enum gb_option_source {
     GB_SOURCE_DEFAULT = 0,
+    GB_SOURCE_PRESET, /* an option of a verb that runs this one */
     GB_SOURCE_FILE,
     GB_SOURCE_ENVIRONMENT,
     GB_SOURCE_COMMAND,

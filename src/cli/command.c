@@ -227,7 +227,7 @@ static int set_presets(const struct gb_verb *verb, const struct gb_option_group 
 {
     int result = GOBLIN_OK;
     for (const char *const *at = verb->presets; result >= 0 && at != NULL && *at != NULL; at += 2) {
-        result = gb_options_set(group, 1, at[0], at[1], GB_SOURCE_DEFAULT, error);
+        result = gb_options_set(group, 1, at[0], at[1], GB_SOURCE_PRESET, error);
     }
     return result;
 }

@@ -213,6 +213,9 @@ int gb_server_check_addresses(const struct gb_server_options *options, const cha
         } else {
             rc = check_tcp(&check, address, GB_LISTEN_PLACES_MAX, error);
         }
+        if (options->listen[i].is_optional) {
+            rc = GOBLIN_OK;
+        }
         if (rc >= 0 && check.count > GB_LOOP_LISTENERS_MAX) {
             rc = gb_explain_fail(error, -EINVAL,
                                  "%s: a server can listen on at most %u resolved addresses",

@@ -1,21 +1,11 @@
-/*
- * Decides whether a listener is *exposed*: whether it lets clients without credentials do so much
- * that the operator should be warned.
- *
- * The *scope* of a listener is the area that can reach it. From the narrowest to the widest, it
- * is a unix socket's file, this host, or the network. An address that cannot be resolved counts as
- * the network. A TCP listener is exposed in two cases:
- * - Anyone can write through it, and its scope is the network.
- * - Anyone can read or write through it, although a listener of the same or a narrower scope
- *   requires credentials for that. All listeners reach the same store, so a memcached port without
- *   a password on localhost undermines a Redis port with a password on localhost.
- *
- * exposure.h lists the levels of anonymous access.
- */
+/* Refuses or restricts the listeners that would give keys to strangers. exposure.h has the rule. */
 #include "server/exposure.h"
 
 #include <netinet/in.h>
+#include <stdio.h>
+#include <string.h>
 
+#include "base/explain.h"
 #include "server/loop/listen.h"
 #include "server/server.h"
 
@@ -30,43 +20,113 @@ static bool is_loopback(const struct sockaddr_storage *address)
            (IN6_IS_ADDR_V4MAPPED(&v6->sin6_addr) && v6->sin6_addr.s6_addr[12] == IN_LOOPBACKNET);
 }
 
-enum gb_scope gb_exposure_find_scope(const char *address)
+int gb_exposure_is_local(const char *address, struct goblin_error *error)
 {
-    if (gb_listen_unix_path(address) != NULL) {
-        return GB_SCOPE_FILE;
-    }
     struct sockaddr_storage resolved[GB_LISTEN_PLACES_MAX];
-    int count = gb_listen_resolve(resolved, address, NULL);
+    const int count = gb_listen_resolve(resolved, address, error);
+    if (count < 0) {
+        return count;
+    }
     for (int i = 0; i < count; i++) {
         if (!is_loopback(&resolved[i])) {
-            return GB_SCOPE_NETWORK;
+            return 0;
         }
     }
-    return count > 0 ? GB_SCOPE_HOST : GB_SCOPE_NETWORK;
+    return 1;
 }
 
-static enum gb_scope scope_of(const struct gb_server_listen *listen)
+/* Returns the first listener that asks for a credential, or nullptr. */
+static const struct gb_server_listen *find_protected(const struct gb_server_listen *listen,
+                                                     size_t count)
 {
-    return listen->scope != GB_SCOPE_UNKNOWN ? listen->scope
-                                             : gb_exposure_find_scope(listen->address);
+    for (size_t i = 0; i < count; i++) {
+        const enum gb_key_access access = listen[i].exposure.access;
+        if (access == GB_KEYS_WITH_LOGIN || access == GB_KEYS_WITH_TOKEN) {
+            return &listen[i];
+        }
+    }
+    return nullptr;
 }
 
-bool gb_exposure_applies(const struct gb_server_listen *listen, size_t count, size_t number)
+static int apply_beside_credential(struct gb_server_listen *listen,
+                                   const struct gb_server_listen *protected,
+                                   struct goblin_error *error)
 {
-    enum gb_anonymous_level level = listen[number].access.level;
-    if (level != GB_ANONYMOUS_READ && level != GB_ANONYMOUS_WRITE) {
-        return false;
+    if (listen->admin || listen->exposure.is_default) {
+        listen->exposure.anonymous = GB_ANONYMOUS_REFUSED;
+        return GOBLIN_OK;
     }
-    enum gb_scope scope = scope_of(&listen[number]);
-    if (scope == GB_SCOPE_FILE) {
-        return false;
+    return gb_explain_option(error,
+                             "--%s %.150s: its clients could reach every key without the "
+                             "credential that --%s asks for; protect it with %s or a unix socket, "
+                             "or allow that with --open %s",
+                             listen->option, listen->address, protected->option,
+                             listen->exposure.protection, listen->option);
+}
+
+static int apply_without_credential(struct gb_server_listen *listen, struct goblin_error *error)
+{
+    /* A web page cannot make a browser accept the certificate for the page's own name. */
+    listen->exposure.anonymous = listen->tls ? GB_ANONYMOUS_ALLOWED : GB_ANONYMOUS_LOCAL;
+    const int is_local = gb_exposure_is_local(listen->address, error);
+    if (is_local == 1 || is_local == GOBLIN_EOPTION) {
+        return is_local;
     }
-    bool exposed = level == GB_ANONYMOUS_WRITE && scope == GB_SCOPE_NETWORK;
-    for (size_t i = 0; !exposed && i < count; i++) {
-        const enum gb_anonymous_level other = listen[i].access.level;
-        const bool is_stricter = other == GB_ANONYMOUS_DENIED || other == GB_ANONYMOUS_UNKNOWN ||
-                                 (other == GB_ANONYMOUS_PUBLIC_READ && level == GB_ANONYMOUS_WRITE);
-        exposed = is_stricter && scope_of(&listen[i]) <= scope;
+    if (listen->exposure.is_default) {
+        (void)snprintf(listen->own_address, sizeof(listen->own_address), "127.0.0.1%s",
+                       strrchr(listen->address, ':'));
+        listen->address = listen->own_address;
+        listen->exposure.is_confined = true;
+        return GOBLIN_OK;
     }
-    return exposed;
+    if (is_local < 0) {
+        return is_local;
+    }
+    return gb_explain_option(error,
+                             "--%s %.150s: other hosts could reach every key without a credential; "
+                             "protect it with %s, or allow that with --open %s",
+                             listen->option, listen->address, listen->exposure.protection,
+                             listen->option);
+}
+
+int gb_exposure_apply(struct gb_server_listen *listen, size_t count, struct goblin_error *error)
+{
+    const struct gb_server_listen *protected = find_protected(listen, count);
+    int rc = GOBLIN_OK;
+    for (size_t i = 0; rc >= 0 && i < count; i++) {
+        struct gb_exposure *exposure = &listen[i].exposure;
+        if (exposure->is_open || exposure->access == GB_KEYS_NOT_REACHED ||
+            exposure->access == GB_KEYS_WITH_LOGIN ||
+            gb_listen_unix_path(listen[i].address) != nullptr) {
+            exposure->anonymous = GB_ANONYMOUS_ALLOWED;
+        } else if (exposure->access == GB_KEYS_WITH_TOKEN) {
+            /* So that `write anonymous` in a reloaded token file does not get around the rule. */
+            exposure->anonymous = GB_ANONYMOUS_REFUSED;
+        } else if (protected != nullptr) {
+            rc = apply_beside_credential(&listen[i], protected, error);
+        } else {
+            rc = apply_without_credential(&listen[i], error);
+        }
+    }
+    return rc;
+}
+
+bool gb_exposure_describe(const struct gb_server_listen *listen, struct goblin_error *out)
+{
+    const struct gb_exposure *exposure = &listen->exposure;
+    if (exposure->is_confined) {
+        gb_explain_set(out,
+                       "listens only on loopback; to serve other hosts, protect it with %s, or "
+                       "give --open %s",
+                       exposure->protection, listen->option);
+        return true;
+    }
+    if (exposure->access == GB_KEYS_FOR_ANYONE && exposure->anonymous == GB_ANONYMOUS_REFUSED) {
+        gb_explain_set(out,
+                       "serves no keys, because another listener asks for a credential; to serve "
+                       "them, protect it with %s, or give --open %s",
+                       exposure->protection, listen->option);
+        return true;
+    }
+    return false;
 }

@@ -1,47 +1,60 @@
 /*
- * Finds the listeners that give too much access to clients without credentials, so that the server
- * can warn its operator. One rule serves all protocols.
+ * The rule that keeps the store's keys from clients without a credential, for all protocols.
  *
  * All listeners reach the same store, so a password on one protects nothing while another needs
- * none. A TCP listener is *exposed* in either of two cases:
+ * none. A TCP listener that reaches keys without a credential is *exposed* if other hosts can
+ * reach it, or if another listener asks for a credential. The server then refuses to start, unless
+ * the operator has named the listener as *open*. A unix socket is protected by its permissions.
  *
- * - Anyone can write through it, and other hosts can reach it.
- * - Anyone can read or write through it, although another listener requires credentials for such
- *   access and is reachable no more widely. For example, a memcached port without a password on
- *   localhost undermines a Redis port with a password on localhost.
+ * Two kinds of listener are restricted instead of refused:
+ * - Beside a credential, the admin listener and a listener that the user did not ask for serve only
+ *   health checks and metrics.
+ * - Without any credential, a listener that the user did not ask for is *confined* to loopback.
  *
- * A unix socket is protected by its file's permissions, and is never exposed.
+ * For example, `--redis :6379 --auth-file F --http 127.0.0.1:8080` is refused, because any local
+ * user could read the values over HTTP. With `--admin 9090` in place of --http, it starts.
  */
 #ifndef GB_SERVER_EXPOSURE_H
 #define GB_SERVER_EXPOSURE_H
 
 #include <stddef.h>
 
+#include <goblin/error.h>
+
+#include "server/loop/loop.h"
+
 struct gb_server_listen;
 
-/* The access to objects that a client has without credentials. */
-enum gb_anonymous_level {
-    GB_ANONYMOUS_PUBLIC, /* only content that is meant to be public */
-    GB_ANONYMOUS_DENIED,
-    GB_ANONYMOUS_PUBLIC_READ, /* reads are meant to be public; writes need credentials */
-    GB_ANONYMOUS_READ,
-    GB_ANONYMOUS_WRITE,
-    GB_ANONYMOUS_UNKNOWN, /* a reload could not read the credentials; the former still apply */
+/* Who reaches keys through a listener, by its own options. */
+enum gb_key_access {
+    GB_KEYS_NOT_REACHED, /* it serves none, or the origin of a proxy decides */
+    GB_KEYS_WITH_LOGIN,  /* a password or a client certificate */
+    GB_KEYS_WITH_TOKEN,  /* the token file may still let anyone read */
+    GB_KEYS_FOR_ANYONE,
 };
 
-struct gb_anonymous_access {
-    enum gb_anonymous_level level;
-    const char *warning; /* for READ and WRITE: the risk and its remedy, without quotes */
+struct gb_exposure {
+    /* The caller sets these. */
+    enum gb_key_access access;
+    const char *protection; /* the option that would protect the keys, for messages */
+    bool is_open;
+    bool is_default; /* the user did not ask for the listener */
+
+    /* gb_exposure_apply sets these. */
+    enum gb_anonymous anonymous;
+    bool is_confined;
 };
 
-/* The *scope* of an address: from where it can be reached, from the narrowest to the widest. FILE
- * is a unix socket, and HOST a loopback address. */
-enum gb_scope { GB_SCOPE_UNKNOWN, GB_SCOPE_FILE, GB_SCOPE_HOST, GB_SCOPE_NETWORK };
+/* Applies the rule to all listeners. A confined listener's address then points to its `own_address`.
+ * Errors: GOBLIN_EOPTION for an exposed listener, with both remedies; those of gb_listen_resolve.
+ * Blocks: while it resolves host names. */
+int gb_exposure_apply(struct gb_server_listen *listen, size_t count, struct goblin_error *error);
 
-/* Returns the scope of a listener's address. Blocks: while it resolves a host name. */
-enum gb_scope gb_exposure_find_scope(const char *address);
+/* Returns 1 if only this host can reach a TCP address, 0 if others can, or an error of
+ * gb_listen_resolve. */
+int gb_exposure_is_local(const char *address, struct goblin_error *error);
 
-/* Returns whether listen[number] is exposed. Blocks: while it finds a scope that is unknown. */
-bool gb_exposure_applies(const struct gb_server_listen *listen, size_t count, size_t number);
+/* If the rule has restricted the listener, describes that and how to lift it, and returns true. */
+bool gb_exposure_describe(const struct gb_server_listen *listen, struct goblin_error *out);
 
 #endif

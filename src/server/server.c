@@ -110,6 +110,16 @@ int gb_server_check(const struct gb_server_options *options, struct goblin_error
 
 /* ---- listeners ----------------------------------------------------------------------------- */
 
+void gb_server_complete_admin_address(struct gb_server_listen *listen)
+{
+    const size_t digits = strspn(listen->address, "0123456789");
+    if (digits > 0 && digits <= 5 && listen->address[digits] == '\0') {
+        (void)snprintf(listen->own_address, sizeof(listen->own_address), "127.0.0.1:%s",
+                       listen->address);
+        listen->address = listen->own_address;
+    }
+}
+
 const char *gb_server_listener_name(const struct gb_listener *listener)
 {
     if (listener->sentinel) {
@@ -158,6 +168,8 @@ static int add_listener(struct gb_server *server, const struct gb_server_listen 
             .admin = listen->admin,
             .sentinel = listen->sentinel,
             .is_unix = places[i].is_unix,
+            .is_confined = listen->exposure.is_confined,
+            .anonymous = listen->exposure.anonymous,
             .idle_ms = listen->keeps_idle && server->options.limits.idle_ms == 0
                            ? -1
                            : server->limits.set.idle_ms,
@@ -173,56 +185,38 @@ static int add_listener(struct gb_server *server, const struct gb_server_listen 
     return GOBLIN_OK;
 }
 
-static void warn_of_exposed(struct gb_server *server, const struct gb_exposed *exposed,
-                            const char *warning)
+static void log_listener(struct gb_server *server, enum goblin_log_level level, const char *event,
+                         const struct gb_server_listen *listen, const char *text)
 {
-    if (server->options.on_warning != NULL) {
-        struct goblin_error text;
-        gb_explain_set(&text, "%s: %s", exposed->address, warning);
-        server->options.on_warning(text.text);
-        return;
-    }
-    const struct gb_log_field fields[] = {GB_LOG_TEXT("address", exposed->address),
-                                          GB_LOG_TEXT("text", warning),
-                                          GB_LOG_TEXT("listener", exposed->listener)};
-    gb_log_event(server->log, GOBLIN_LOG_WARN, "exposed", fields, GB_ARRAY_LEN(fields));
-}
-
-/* Marks the exposed listeners for the metrics, and warns about those that are new. */
-static void find_exposed(struct gb_server *server, const struct gb_server_listen *listen)
-{
-    for (unsigned i = 0; i < server->listener_count; i++) {
-        struct gb_exposed *exposed = &server->exposed[i];
-        if (listen[exposed->number].access.level == GB_ANONYMOUS_UNKNOWN) {
-            continue;
-        }
-        const bool applies =
-            gb_exposure_applies(listen, server->options.listen_count, exposed->number);
-        const char *warning = applies ? listen[exposed->number].access.warning : NULL;
-        if (atomic_exchange(&exposed->warning, warning) != warning && applies) {
-            warn_of_exposed(server, exposed, warning);
-        }
-    }
+    const struct gb_log_field fields[] = {GB_LOG_TEXT("listener", listen->option),
+                                          GB_LOG_TEXT("address", listen->address),
+                                          GB_LOG_TEXT("text", text)};
+    gb_log_always(server->log, level, event, fields, GB_ARRAY_LEN(fields));
 }
 
 static int open_listeners(struct gb_server *server, struct goblin_error *error)
 {
     const struct gb_server_options *options = &server->options;
+    bool has_purpose = options->create_backend != NULL;
+    int skipped_rc = GOBLIN_OK;
     for (size_t i = 0; i < options->listen_count; i++) {
-        const unsigned first = server->listener_count;
-        int rc = add_listener(server, &options->listen[i], error);
-        if (rc < 0) {
+        const struct gb_server_listen *listen = &options->listen[i];
+        struct goblin_error text;
+        const int rc = add_listener(server, listen, error);
+        if (rc < 0 && !listen->is_optional) {
             return rc;
         }
-        server->options.listen[i].scope = gb_exposure_find_scope(options->listen[i].address);
-        for (unsigned j = first; j < server->listener_count; j++) {
-            server->exposed[j] = (struct gb_exposed){options->listen[i].option,
-                                                     server->listeners[j].address, i, NULL};
+        if (rc < 0) {
+            log_listener(server, GOBLIN_LOG_WARN, "not_listening", listen, error->text);
+            skipped_rc = rc;
+            continue;
+        }
+        has_purpose = has_purpose || !listen->admin;
+        if (gb_exposure_describe(listen, &text)) {
+            log_listener(server, GOBLIN_LOG_INFO, "restricted", listen, text.text);
         }
     }
-    server->context.exposed = server->exposed;
-    find_exposed(server, options->listen);
-    return GOBLIN_OK;
+    return has_purpose ? GOBLIN_OK : skipped_rc;
 }
 
 static void close_listeners(struct gb_server *server)
@@ -630,15 +624,6 @@ void gb_server_reload(struct gb_server *server)
     }
     for (unsigned i = 0; i < server->loop_count; i++) {
         gb_loop_reload(server->context.loops[i]);
-    }
-    /* After an error the loops keep their tokens too, and log it. */
-    const struct gb_server_options *options = &server->options;
-    struct gb_server_listen listen[GB_SERVER_ADDRESSES_MAX];
-    memcpy(listen, options->listen, sizeof(listen));
-    if (options->find_access != NULL) {
-        (void)options->find_access(options->find_access_arg, listen, options->listen_count,
-                                   &(struct goblin_error){});
-        find_exposed(server, listen);
     }
     gb_log_event(server->log, GOBLIN_LOG_INFO, "reloaded", NULL, 0);
 }

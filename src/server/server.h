@@ -39,12 +39,15 @@ struct gb_server_listen {
      * "unix:relative.sock". A host name is resolved. */
     const char *address;
     const char *option; /* that gave the address, without dashes; for messages */
-    struct gb_anonymous_access access;
+    struct gb_exposure exposure;
     bool tls;
     bool admin;
     bool sentinel;
-    bool keeps_idle;     /* no idle timeout unless limits.idle_ms is set explicitly */
-    enum gb_scope scope; /* the server sets it once, so that a reload resolves no name */
+    bool keeps_idle; /* no idle timeout unless limits.idle_ms is set explicitly */
+    /* If the address cannot be opened, the server starts without it, provided that it is a cluster
+     * node or has another listener for clients. */
+    bool is_optional;
+    char own_address[24]; /* storage for an address on loopback that replaces the given one */
 };
 
 /* What lowers an explicit limits.connections. */
@@ -89,12 +92,7 @@ struct gb_server_options {
                           struct gb_log *log, struct goblin_error *error);
     void *create_backend_arg;
 
-    /* Sets the `access` of a copy of `listen` again, at a reload. May be NULL. */
-    int (*find_access)(const void *arg, struct gb_server_listen *listen, size_t count,
-                       struct goblin_error *error);
-    const void *find_access_arg;
-
-    /* Receives the warnings about sizes and exposed listeners; NULL: they are logged. */
+    /* Receives the warnings about sizes; NULL: they are logged. */
     void (*on_warning)(const char *text);
 
     /* Called once, when all listeners accept; may be NULL. */
@@ -109,6 +107,9 @@ struct gb_server_options {
  * with a message in `error`. Once the server has started, its signals stay blocked, so that one
  * which arrives during the stop cannot replace the process's exit status. */
 int gb_server_run(const struct gb_server_options *options, struct goblin_error *error);
+
+/* If the address of an admin listener is a bare port, makes it that port on 127.0.0.1. */
+void gb_server_complete_admin_address(struct gb_server_listen *listen);
 
 /* Validates the options as far as that is possible without opening anything. */
 int gb_server_check(const struct gb_server_options *options, struct goblin_error *error);

@@ -29,7 +29,6 @@ struct gb_server {
     struct gb_listener listeners[GB_LOOP_LISTENERS_MAX]; /* constant once the loops run */
     struct gb_listen_place places[GB_LOOP_LISTENERS_MAX];
     unsigned listener_count;
-    struct gb_exposed exposed[GB_LOOP_LISTENERS_MAX];
 
     struct gb_context context; /* owns the loops and the origin */
     unsigned loop_count;       /* loops created so far */

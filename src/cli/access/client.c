@@ -478,6 +478,10 @@ int gb_client_perform(struct gb_client *client, const struct gb_client_request *
     if (transfer.canceled) {
         return explain_error(error, -ECANCELED, client->host);
     }
+    const char *refusal = gb_client_header(client, "Goblin-Refusal");
+    if (transfer.status == 403 && refusal != nullptr) {
+        return gb_explain_fail(error, -EACCES, "%s: %s", client->host, refusal);
+    }
     /* If the body is not needed, the status is the result even though the transfer failed. For
      * example, a server may refuse an upload and close the connection before it has read all of
      * it. */

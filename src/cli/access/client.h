@@ -96,7 +96,8 @@ int gb_client_init(struct gb_client *client, const struct gb_client_server *serv
 
 /* Sends the request and returns the HTTP status of the response, or an explained error:
  * GOBLIN_EOPTION if the host name does not resolve, -EPROTONOSUPPORT if the peer does not speak
- * HTTP, -EAGAIN on a timeout, -ECANCELED if a callback failed. */
+ * HTTP, -EAGAIN on a timeout, -ECANCELED if a callback failed, -EACCES if the listener serves no
+ * keys to this client whatever its token. */
 int gb_client_perform(struct gb_client *client, const struct gb_client_request *request,
                       struct goblin_error *error);
 

@@ -20,7 +20,7 @@
 #include "cli/cluster/cluster_hosts.h"
 #include "cli/cluster/cluster_loopback.h"
 #include "cli/serve/redis_discovery.h"
-#include "cli/serve/serve_cluster.h"
+#include "cli/serve/serve_listeners.h"
 #include "cli/util/mounts.h"
 
 struct start_settings {
@@ -53,10 +53,11 @@ static const struct gb_option start_options[] = {
                       "RAM for the node"),
     GB_OPTION_ROW(NAME, "peer", start_settings, peer_port, ":PORT",
                   "every host's port for other nodes (default: :5254)"),
-    GB_OPTION_ROW(NAME, "grpc", start_settings, grpc_port, ":PORT",
-                  "every host's port for gRPC (default: :50055)"),
+    GB_OPTION_ROW(
+        NAME, "grpc", start_settings, grpc_port, ":PORT",
+        "every host's port for gRPC (default: :50055; without a credential, on loopback)"),
     GB_OPTION_ROW(NAME, "http", start_settings, http_port, ":PORT",
-                  "this host's port for HTTP (default: :8080)"),
+                  "this host's port for HTTP (default: :8080; without a credential, on loopback)"),
     GB_OPTION_ROW(FLAG, "tls", start_settings, tls, NULL,
                   "serve gRPC and HTTP over TLS; pass a --certificate to serve"),
     GB_OPTION_ROW(NAME, "redis", start_settings, redis_port, ":PORT",
@@ -70,15 +71,22 @@ static const struct gb_option start_options[] = {
     {},
 };
 
+/* A port that the user has typed is at another address than these, even if its text is the same. */
+static const char default_grpc_port[] = ":50055";
+static const char default_http_port[] = ":8080";
+
 static void set_defaults(void *arg)
 {
-    *(struct start_settings *)arg = (struct start_settings){
-        .name = "goblin", .peer_port = ":5254", .grpc_port = ":50055", .http_port = ":8080"};
+    *(struct start_settings *)arg = (struct start_settings){.name = "goblin",
+                                                            .peer_port = ":5254",
+                                                            .grpc_port = default_grpc_port,
+                                                            .http_port = default_http_port};
 }
 
 /* ---- the node that the options describe ---------------------------------------------------- */
 
 struct node_start {
+    const struct start_settings *settings;
     struct gb_cluster_init_options init;
     struct gb_kv_member self; /* this host's entry in init.members */
     struct gb_loopback loopback;
@@ -241,13 +249,45 @@ static void defer_reload(void)
     (void)pthread_sigmask(SIG_BLOCK, &signals, NULL);
 }
 
+/* Records that the user did not ask for the addresses in `list`, if they have a default port. */
+static void mark_default(struct gb_option_list *list, bool has_default_port)
+{
+    if (has_default_port && list->source == GB_SOURCE_PRESET) {
+        list->source = GB_SOURCE_DEFAULT;
+    }
+}
+
+static struct gb_serve_settings mark_defaults(const struct gb_serve_settings *given,
+                                              const struct start_settings *start)
+{
+    struct gb_serve_settings settings = *given;
+    mark_default(&settings.http, start->http_port == default_http_port);
+    mark_default(&settings.https, start->http_port == default_http_port);
+    mark_default(&settings.cluster.grpc, start->grpc_port == default_grpc_port);
+    mark_default(&settings.cluster.grpc_tls, start->grpc_port == default_grpc_port);
+    return settings;
+}
+
+/* Refuses an exposed listener before the node waits for the other hosts. */
+static int check_listeners(const struct gb_serve_settings *settings, struct goblin_error *error)
+{
+    struct gb_server_options server = {};
+    const int result = gb_serve_listeners_fill(&server, settings, error);
+    if (result == GOBLIN_EOPTION) {
+        const struct goblin_error refusal = *error;
+        return gb_explain_option(error, "%.450s (the options of serve go after --)", refusal.text);
+    }
+    return GOBLIN_OK; /* `serve` reports other errors, if they last */
+}
+
 /* Replaces the `run` function of `serve`: prepares the directory, then runs the real `serve`.
  * Preparing needs the options of `serve`, which specify how to reach the other hosts. */
 static enum gb_exit prepare_and_serve(const struct gb_verb_call *call)
 {
-    const struct gb_serve_cluster_settings *serving = gb_serve_cluster_settings_of(call->settings);
-    const struct gb_cluster_options node = gb_serve_cluster_node_options(serving);
     struct node_start *start = call->context;
+    const struct gb_serve_settings settings = mark_defaults(call->settings, start->settings);
+    const struct gb_serve_cluster_settings *serving = &settings.cluster;
+    const struct gb_cluster_options node = gb_serve_cluster_node_options(serving);
     struct goblin_error error = {};
     int result = gb_serve_cluster_check(serving, &error);
     if (result >= 0 && strcmp(node.dir, start->init.dir) != 0) {
@@ -256,6 +296,9 @@ static enum gb_exit prepare_and_serve(const struct gb_verb_call *call)
     if (result >= 0 && node.peer_listen != NULL &&
         strcmp(node.peer_listen, start->peer_listen) == 0) {
         warn_of_loopback(start);
+    }
+    if (result >= 0) {
+        result = check_listeners(&settings, &error);
     }
     if (result >= 0 && !call->config->check) {
         defer_reload();
@@ -269,7 +312,9 @@ static enum gb_exit prepare_and_serve(const struct gb_verb_call *call)
     if (result < 0) {
         return gb_cluster_print_error("start", result, &error);
     }
-    return gb_verbs_serve.run(call);
+    struct gb_verb_call serve = *call;
+    serve.settings = &settings;
+    return gb_verbs_serve.run(&serve);
 }
 
 /* ---- the verb ------------------------------------------------------------------------------ */
@@ -341,7 +386,7 @@ static enum gb_exit run_start(const struct gb_verb_call *call)
 {
     const struct start_settings *settings = call->settings;
     struct goblin_error error = {};
-    struct node_start start = {.self = {.id = 0}};
+    struct node_start start = {.settings = settings};
     int result = describe_node(&start, call, &error);
     if (result >= 0) {
         result = gb_mounts_check_service(call->operands[0], &error);

@@ -18,7 +18,7 @@
 #define MAX_MEGABYTES (1 << 20)
 
 /* The getopt_long codes of the options without a letter. */
-enum { LONG_ONLY = 256, TEST_CLOCK = LONG_ONLY, ADMIN };
+enum { LONG_ONLY = 256, TEST_CLOCK = LONG_ONLY, ADMIN, OPEN };
 
 /* How an option is applied. TEXT, COUNT and FLAG store a value at the row's `offset`. */
 enum effect {
@@ -120,6 +120,8 @@ static const struct memcached_option_row rows[] = {
      "    ssl_min_version=<num>  3: TLS 1.3 only; else 1.2 too"},
     {ADMIN, "admin", "addr", EFFECT_TEXT, AT(admin),
      "serve metrics, status and health over HTTP; a bare port is on 127.0.0.1"},
+    {OPEN, "open", "listener", EFFECT_TEXT, AT(open),
+     "admin: let anyone who can reach --admin list and purge keys"},
     {TEST_CLOCK, "test-clock", NULL, EFFECT_FLAG, AT(test_clock),
      "for tests: let the debugtime command move the expiry clock"},
     {'U', "udp-port", "num", EFFECT_UDP, 0, "UDP is not supported"},
@@ -436,6 +438,9 @@ static int finish_settings(struct gb_memcached_settings *settings, struct goblin
     settings->exit_code = EX_USAGE;
     if (settings->sasl && finish_sasl(settings, error) < 0) {
         return GOBLIN_EOPTION;
+    }
+    if (settings->open != nullptr && strcmp(settings->open, "admin") != 0) {
+        return gb_explain_option(error, "--open %.100s: expected admin", settings->open);
     }
     if (settings->no_create && settings->store_count == 0) {
         return gb_explain_option(error, "-o no_create: needs ext_path");

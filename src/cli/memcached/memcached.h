@@ -51,6 +51,7 @@ struct gb_memcached_settings {
     struct gb_memcached_listen listen[GB_MEMCACHED_LISTEN_MAX];
     unsigned listen_count;
     const char *admin;     /* an address or a bare port; NULL: no admin listener */
+    const char *open;      /* "admin" or NULL */
     const char *unix_path; /* -s; cannot be combined with TLS */
     unsigned unix_mode;
     enum gb_memcache_binding binding;

@@ -38,7 +38,6 @@ struct program {
     struct gb_server_options server;
     struct gb_memcache *memcache;
     struct gb_http_options admin;
-    char admin_address[GB_MEMCACHED_ADDRESS_BYTES];
     struct gb_memcached_store store;
     struct gb_daemon_user user;
     int ready_fd; /* with -d: notifies the waiting parent; -1: no parent waits */
@@ -161,20 +160,29 @@ static void fill_store(struct program *program)
     }
 }
 
+/* Adds the memcached listeners. They are open, as memcached's are, so an address that other hosts
+ * reach only causes a warning. */
 static void fill_addresses(struct program *program)
 {
     const struct gb_memcached_settings *settings = &program->settings;
     for (unsigned i = 0; i < settings->listen_count; i++) {
+        const char *address = settings->listen[i].address;
         bool tls = settings->tls && settings->listen[i].tls != GB_MEMCACHED_TLS_OFF;
         bool has_login = settings->auth_file != NULL ||
                          (tls && settings->tls_options.clients == GB_TLS_CLIENTS_REQUIRED);
+        if (!has_login && settings->unix_path == nullptr &&
+            gb_exposure_is_local(address, &(struct goblin_error){}) == 0) {
+            (void)gb_print_error(
+                GB_EXIT_OK,
+                "memcached: %s: anyone can read, write and flush; use -Y, or -l 127.0.0.1",
+                address);
+        }
         program->server.listen[program->server.listen_count++] = (struct gb_server_listen){
             .protocol = &gb_memcache_protocol,
             .options = program->memcache,
-            .address = settings->listen[i].address,
+            .address = address,
             .option = "memcache",
-            .access = {has_login ? GB_ANONYMOUS_DENIED : GB_ANONYMOUS_WRITE,
-                       "anyone can read, write and flush; use -Y, or -l 127.0.0.1"},
+            .exposure = {.is_open = true},
             .tls = tls,
         };
     }
@@ -185,22 +193,23 @@ static void fill_addresses(struct program *program)
 static void fill_admin(struct program *program)
 {
     const struct gb_memcached_settings *settings = &program->settings;
-    bool is_port = settings->admin[strspn(settings->admin, "0123456789")] == '\0';
-    (void)snprintf(program->admin_address, sizeof(program->admin_address), "127.0.0.1:%s",
-                   settings->admin);
     program->admin.monitoring_only =
         settings->no_dump || settings->no_flush || settings->auth_file != NULL ||
         (settings->unix_path != NULL && gb_listen_unix_path(settings->admin) == NULL) ||
         settings->tls_options.clients == GB_TLS_CLIENTS_REQUIRED;
-    program->server.listen[program->server.listen_count++] = (struct gb_server_listen){
+    struct gb_server_listen *listen = &program->server.listen[program->server.listen_count++];
+    *listen = (struct gb_server_listen){
         .protocol = &gb_http_protocol,
         .options = &program->admin,
-        .address = is_port ? program->admin_address : settings->admin,
+        .address = settings->admin,
         .option = "admin",
-        .access = {program->admin.monitoring_only ? GB_ANONYMOUS_PUBLIC : GB_ANONYMOUS_WRITE,
-                   "anyone can list and purge keys; -X prevents that"},
+        .exposure = {.access =
+                         program->admin.monitoring_only ? GB_KEYS_NOT_REACHED : GB_KEYS_FOR_ANYONE,
+                     .protection = "-X",
+                     .is_open = settings->open != nullptr},
         .admin = true,
     };
+    gb_server_complete_admin_address(listen);
 }
 
 /* Returns the words with which advice names the store's size. */
@@ -347,7 +356,8 @@ static int run_server(struct program *program)
     }
     fill_server(program);
     int code = 0;
-    if (settings->listen_count > 0 && gb_server_check(&program->server, &error) < 0) {
+    if ((settings->listen_count > 0 && gb_server_check(&program->server, &error) < 0) ||
+        gb_exposure_apply(program->server.listen, program->server.listen_count, &error) < 0) {
         code = report_error(EX_USAGE, &error);
     } else {
         int result = gb_server_run(&program->server, &error);

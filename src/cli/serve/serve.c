@@ -15,17 +15,13 @@
 #include "cli/serve/serve_access.h"
 #include "cli/serve/serve_defaults.h"
 #include "cli/serve/serve_dir.h"
+#include "cli/serve/serve_listeners.h"
 #include "cli/serve/serve_options.h"
 #include "cli/serve/serve_redis.h"
 #include "cli/util/daemon.h"
 #include "cli/util/testclock.h"
 #include "server/memcache/memcache.h"
 #include "server/server.h"
-
-const struct gb_serve_cluster_settings *gb_serve_cluster_settings_of(const void *serve_settings)
-{
-    return &((const struct gb_serve_settings *)serve_settings)->cluster;
-}
 
 /* Marks the options for which 0 is a valid value as not given. */
 static void set_defaults(void *arg)
@@ -112,85 +108,18 @@ static void destroy_protocols(struct protocols *protocols)
 
 /* ---- listeners and the server --------------------------------------------------------------- */
 
-/* The addresses of one listener option, and how to serve them (see struct gb_server_listen). */
-struct service {
-    const char *option; /* the option's name, for messages */
-    const char *protocol;
-    const struct gb_option_list *addresses;
-    const void *options;
-    bool tls;
-    bool admin;
-    bool sentinel;
-};
-
-static int add_service(struct gb_server_options *out, const struct service *service,
-                       struct goblin_error *error)
+static const void *options_of(const struct protocols *protocols, const struct gb_protocol *protocol)
 {
-    const struct gb_protocol *found = gb_protocols_find(service->protocol);
-    for (unsigned i = 0; i < service->addresses->count; i++) {
-        if (found == NULL) {
-            return gb_explain_option(error, "--%s: not supported by this build", service->option);
-        }
-        if (out->listen_count == GB_SERVER_ADDRESSES_MAX) {
-            return gb_explain_option(error, "at most %u addresses", GB_SERVER_ADDRESSES_MAX);
-        }
-        out->listen[out->listen_count++] = (struct gb_server_listen){
-            .protocol = found,
-            .options = service->options,
-            .address = service->addresses->items[i],
-            .option = service->option,
-            .tls = service->tls,
-            .admin = service->admin,
-            .sentinel = service->sentinel,
-            /* Connection pools and routers expect idle connections to stay open. */
-            .keeps_idle = found == &gb_memcache_protocol || found == &gb_redis_protocol,
-        };
+    if (protocol == &gb_memcache_protocol) {
+        return protocols->memcache;
     }
-    return GOBLIN_OK;
-}
-
-/* Adds a listener for every address in the settings. If no address is given other than --admin,
- * uses the default addresses; with --s3, only the one for HTTP. */
-static int add_services(struct gb_server_options *out, const struct gb_serve_settings *settings,
-                        const struct protocols *protocols, struct goblin_error *error)
-{
-    static const struct gb_option_list default_memcache = {.items = {"127.0.0.1:11211"},
-                                                           .count = 1};
-    static const struct gb_option_list default_http = {.items = {"127.0.0.1:8080"}, .count = 1};
-    bool use_defaults = protocols->redis == NULL &&
-                        settings->memcache.count + settings->memcache_tls.count +
-                                settings->http.count + settings->https.count +
-                                settings->cluster.grpc.count + settings->cluster.grpc_tls.count ==
-                            0;
-    const struct gb_option_list *memcache =
-        use_defaults && settings->origin.s3 == NULL ? &default_memcache : &settings->memcache;
-    const void *http = &protocols->http.options;
-    const struct gb_option_list *plain_http =
-        use_defaults && !gb_serve_defaults_exclude_http() ? &default_http : &settings->http;
-    int result = GOBLIN_OK;
-    const struct service services[] = {
-        {"memcache", "memcache", memcache, protocols->memcache, .tls = false},
-        {"memcache-tls", "memcache", &settings->memcache_tls, protocols->memcache, .tls = true},
-        {"redis", "redis", &settings->redis, protocols->redis, .tls = false},
-        {"redis-tls", "redis", &settings->redis_tls, protocols->redis, .tls = true},
-        {"redis-sentinel", "redis", &settings->redis_sentinel, protocols->redis, .sentinel = true},
-        {"redis-sentinel-tls", "redis", &settings->redis_sentinel_tls, protocols->redis,
-         .tls = true, .sentinel = true},
-        {"http", "http", plain_http, http, .tls = false},
-        {"https", "http", &settings->https, http, .tls = true},
-        {"grpc", "grpc", &settings->cluster.grpc, &protocols->grpc, .tls = false},
-        {"grpc-tls", "grpc", &settings->cluster.grpc_tls, &protocols->grpc, .tls = true},
-        {"admin", "http", &protocols->http.admin, http, .admin = true},
-    };
-    for (size_t i = 0; result >= 0 && i < GB_ARRAY_LEN(services); i++) {
-        result = add_service(out, &services[i], error);
+    if (protocol == &gb_redis_protocol) {
+        return protocols->redis;
     }
-    out->find_access = gb_serve_access_find;
-    out->find_access_arg = settings;
-    if (result < 0) {
-        return result;
+    if (protocol == &gb_http_protocol) {
+        return &protocols->http.options;
     }
-    return gb_serve_access_find(settings, out->listen, out->listen_count, error);
+    return &protocols->grpc;
 }
 
 static int parse_mode(unsigned *out, const char *text, struct goblin_error *error)
@@ -245,10 +174,13 @@ static int fill_server(struct gb_server_options *out, const struct gb_session_se
     if (result >= 0) {
         result = parse_mode(&out->unix_mode, settings->unix_mode, error);
     }
-    if (result < 0) {
-        return result;
+    if (result >= 0) {
+        result = gb_serve_listeners_fill(out, settings, error);
     }
-    return add_services(out, settings, protocols, error);
+    for (size_t i = 0; i < out->listen_count; i++) {
+        out->listen[i].options = options_of(protocols, out->listen[i].protocol);
+    }
+    return result;
 }
 
 /* Prints `error` with the responsible option and its source. Returns the exit code. */
@@ -456,7 +388,7 @@ static enum gb_exit run_serve(const struct gb_verb_call *call)
 
 static const char *const common_options[] = {"memory", "store",     "store-size", "store-mode",
                                              "redis",  "memcache",  "http",       "proxy",
-                                             "admin",  "auth-file", NULL};
+                                             "admin",  "auth-file", "open",       NULL};
 
 const struct gb_verb gb_verbs_serve = {
     .name = "serve",

@@ -32,7 +32,7 @@ struct gb_serve_cluster_settings {
         GB_OPTION_ROW(NAME, "grpc-client-ca", type_, cluster.grpc_ca_file, "FILE",                 \
                       "require TLS client certificates from this CA (default: off)"),              \
         GB_OPTION_ROW(NAME, "grpc-tokens", type_, cluster.grpc_tokens_file, "FILE",                \
-                      "require bearer tokens listed in FILE (default: open access)"),              \
+                      "require bearer tokens listed in FILE (default: off)"),                      \
         GB_OPTION_ROW(NAME, "grpc-forwarded", type_, cluster.node.grpc_forwarded, "ADDRESS",       \
                       "this member's gRPC address, if NAT or a proxy forwards it to this node"),   \
         GB_OPTION_ROW(NAME, "peer-listen", type_, cluster.node.peer_listen, "ADDRESS",             \
@@ -51,9 +51,6 @@ struct gb_serve_cluster_settings {
                           "TIME",                                                                  \
                           "start an election after this long without a leader (default: 1s)")
 
-/* Returns the cluster part of the settings of a `serve` call, whose struct is private to
- * serve.c. */
-const struct gb_serve_cluster_settings *gb_serve_cluster_settings_of(const void *serve_settings);
 /* Returns the complete options of the node. Their strings are borrowed from `settings`. */
 struct gb_cluster_options gb_serve_cluster_node_options(
     const struct gb_serve_cluster_settings *settings);

@@ -2,32 +2,25 @@
  * Applies the defaults that a container image sets for `goblin serve` in the environment:
  * GOBLIN_DEFAULT_STORE, GOBLIN_DEFAULT_HTTP and GOBLIN_DEFAULT_ADMIN, for --store, --http and
  * --admin. Each is used only if the user has not set the option in any other way. A node of a
- * cluster gets only the admin listener.
- *
- * The default HTTP listener does not use the passwords of --auth-file. A user who has set only
- * passwords might believe that the store is protected, and so gets a warning. That is not necessary
- * with --proxy or --s3, where the origin server decides about access. serve_defaults.h describes
- * the calls.
+ * cluster gets only the admin listener. serve_defaults.h describes the calls.
  */
 #include "cli/serve/serve_defaults.h"
 
 #include <stdlib.h>
 
 #include "cli/config/config.h"
-#include "cli/util/diagnostics.h"
 
-/* Adds the address in the environment variable `default_variable` to an empty list of listeners,
- * and returns whether it did. A user cannot remove an image's variable, so `option_variable`
+/* Adds the address in the environment variable `default_variable` to an empty list of listeners.
+ * A user cannot remove an image's variable, so `option_variable`
  * cancels the default even if it is empty: `GOBLIN_HTTP=` turns off GOBLIN_DEFAULT_HTTP. */
-static bool add_listener(struct gb_option_list *list, const char *option_variable,
+static void add_listener(struct gb_option_list *list, const char *option_variable,
                          const char *default_variable)
 {
     const char *address = gb_config_variable(default_variable);
-    if (address == NULL || list->count > 0 || getenv(option_variable) != NULL) {
-        return false;
+    if (address != NULL && list->count == 0 && getenv(option_variable) == NULL) {
+        *list =
+            (struct gb_option_list){.items = {address}, .count = 1, .source = GB_SOURCE_DEFAULT};
     }
-    list->items[list->count++] = address;
-    return true;
 }
 
 /* Returns whether the user has cancelled the default HTTP listener of the image. */
@@ -38,19 +31,12 @@ bool gb_serve_defaults_exclude_http(void)
 
 void gb_serve_defaults_apply(struct gb_serve_settings *settings)
 {
-    (void)add_listener(&settings->http_settings.admin, "GOBLIN_ADMIN", "GOBLIN_DEFAULT_ADMIN");
+    add_listener(&settings->http_settings.admin, "GOBLIN_ADMIN", "GOBLIN_DEFAULT_ADMIN");
     if (settings->cluster.node.dir != NULL) {
         return;
     }
     if (settings->store == NULL) {
         settings->store = gb_config_variable("GOBLIN_DEFAULT_STORE");
     }
-    if (add_listener(&settings->http, "GOBLIN_HTTP", "GOBLIN_DEFAULT_HTTP") &&
-        settings->auth_file != NULL && settings->http_settings.tokens_file == NULL &&
-        settings->origin.proxy == NULL && settings->origin.s3 == NULL) {
-        (void)gb_print_error(GB_EXIT_OK,
-                             "warning: HTTP is on by default, at %s, and needs no password of "
-                             "--auth-file; set GOBLIN_HTTP= to turn it off, or use --http-tokens",
-                             settings->http.items[0]);
-    }
+    add_listener(&settings->http, "GOBLIN_HTTP", "GOBLIN_DEFAULT_HTTP");
 }

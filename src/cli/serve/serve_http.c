@@ -1,8 +1,7 @@
-/* Parses the certificates, mapping rules and admin addresses of `serve`. See serve_http.h. */
+/* Parses the certificates and mapping rules of `serve`. See serve_http.h. */
 #include "cli/serve/serve_http.h"
 
 #include <errno.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -53,19 +52,6 @@ static int add_rule(struct gb_serve_http *http, const char *text, struct goblin_
     return rule->path == NULL || (slash != text && rule->host == NULL) ? -ENOMEM : GOBLIN_OK;
 }
 
-/* Adds an --admin address. A bare port means that port on 127.0.0.1. */
-static int add_admin(struct gb_serve_http *http, const char *address)
-{
-    char local[32];
-    size_t digits = strspn(address, "0123456789");
-    if (digits > 0 && digits <= 5 && address[digits] == '\0') {
-        address =
-            copy_text(http, local, (size_t)snprintf(local, sizeof(local), "127.0.0.1:%s", address));
-    }
-    http->admin.items[http->admin.count++] = address;
-    return address == NULL ? -ENOMEM : GOBLIN_OK;
-}
-
 int gb_serve_http_fill(struct gb_serve_http *out, const struct gb_serve_http_settings *settings,
                        bool secure, struct goblin_error *error)
 {
@@ -94,9 +80,6 @@ int gb_serve_http_fill(struct gb_serve_http *out, const struct gb_serve_http_set
     }
     for (unsigned i = 0; result >= 0 && i < settings->rules.count; i++) {
         result = add_rule(out, settings->rules.items[i], error);
-    }
-    for (unsigned i = 0; result >= 0 && i < settings->admin.count; i++) {
-        result = add_admin(out, settings->admin.items[i]);
     }
     if (result >= 0 && secure && settings->certificates.count == 0) {
         return gb_explain_option(error, "--https needs a --certificate CHAIN:KEY");

@@ -22,8 +22,7 @@ struct gb_serve_http {
     struct gb_http_options options; /* points to the arrays below */
     struct gb_certs_files certificates[GB_OPTION_LIST_MAX];
     struct gb_http_rule rules[GB_OPTION_LIST_MAX];
-    struct gb_option_list admin;         /* full addresses, with a host added to bare ports */
-    char *texts[4 * GB_OPTION_LIST_MAX]; /* owned copies of substrings of the settings */
+    char *texts[3 * GB_OPTION_LIST_MAX]; /* owned copies of substrings of the settings */
     size_t text_count;
 };
 

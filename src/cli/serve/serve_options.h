@@ -26,6 +26,7 @@ struct gb_serve_settings {
     struct gb_serve_http_settings http_settings;
     uint64_t value_max_bytes;
     const char *auth_file;
+    struct gb_option_list open;
     bool test_clock;
     const char *store;
     struct gb_serve_store_settings storage;

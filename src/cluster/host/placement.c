@@ -130,6 +130,7 @@ void gb_placement_set_server(void *arg, struct gb_server *server)
             placement->grpc_count == GB_PLACEMENT_LISTENERS_MAX) {
             continue;
         }
+        placement->is_grpc_confined = placement->is_grpc_confined || listener->is_confined;
         gb_lookup_resolve(&numeric, listener->address);
         if (numeric.error == 0) {
             struct gb_placement_listener *own = &placement->grpc_listeners[placement->grpc_count++];
@@ -253,6 +254,9 @@ static bool serves_grpc(struct gb_cluster *cluster, const char *address)
 {
     struct gb_placement *placement = &cluster->placement;
     struct gb_placement_check *check = &placement->grpc;
+    if (placement->has_server && placement->is_grpc_confined) {
+        return true;
+    }
     if (address[0] == '\0' || !placement->has_server) {
         return address[0] == '\0' && !needs_grpc_address(cluster);
     }

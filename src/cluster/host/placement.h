@@ -46,6 +46,7 @@ struct gb_placement {
     struct gb_placement_check peer;
     struct gb_placement_check grpc;
     _Atomic bool has_server; /* set after the following fields are written */
+    bool is_grpc_confined;   /* to loopback: the operator has not asked to serve gRPC clients */
     unsigned grpc_count;
     struct gb_placement_listener {
         struct sockaddr_storage address;

@@ -43,20 +43,32 @@ static bool is_grpc_type(struct gb_http_text type)
     return IS(type, "application/grpc") || IS(type, "application/grpc+proto");
 }
 
+static enum gb_tokens_verdict check_role(const struct gb_grpc_session *session,
+                                         struct gb_http_text authorization, enum gb_role role)
+{
+    const struct gb_tokens *tokens = session->loop_state->tokens;
+    if (gb_conn_listener(session->conn)->anonymous == GB_ANONYMOUS_REFUSED &&
+        gb_tokens_leave_to_listener(tokens, authorization, role)) {
+        return GB_TOKENS_UNKNOWN;
+    }
+    if (tokens == nullptr) {
+        return GB_TOKENS_ALLOWED;
+    }
+    return gb_tokens_check(tokens, authorization, role);
+}
+
 /* Checks the bearer token against the method's role, and records the verdict and whether the call
  * may write. HTTP/2 sends pseudo-headers such as :path first, so the method is already known. */
 static void authorize(struct gb_grpc_call *call, struct gb_http_text authorization)
 {
-    const struct gb_tokens *tokens = call->session->loop_state->tokens;
     struct gb_grpc_headers *headers = &call->session->headers;
     headers->has_token = true;
-    if (tokens == NULL || call->method == NULL || call->method->role == GB_ROLE_NONE) {
+    if (call->method == NULL || call->method->role == GB_ROLE_NONE) {
         headers->verdict = GB_TOKENS_ALLOWED;
-        call->may_write = tokens == NULL;
         return;
     }
-    headers->verdict = gb_tokens_check(tokens, authorization, call->method->role);
-    call->may_write = gb_tokens_check(tokens, authorization, GB_ROLE_WRITE) == GB_TOKENS_ALLOWED;
+    headers->verdict = check_role(call->session, authorization, call->method->role);
+    call->may_write = check_role(call->session, authorization, GB_ROLE_WRITE) == GB_TOKENS_ALLOWED;
 }
 
 /* Stores the value of a gRPC or Goblin metadata header in the call, and ignores unknown names.

@@ -56,14 +56,6 @@ struct gb_size_flags {
     const char *disk;
 };
 
-/* Whether a listener needs no credentials, although it should (server/exposure.h). */
-struct gb_exposed {
-    const char *listener;
-    const char *address;
-    size_t number;                 /* of its address among the options */
-    _Atomic(const char *) warning; /* NULL: it is not exposed */
-};
-
 struct gb_context {
     struct gb_loop **loops;
     unsigned loop_count;
@@ -79,7 +71,6 @@ struct gb_context {
     struct gb_size_flags size_flags;
     enum goblin_admit admit;
     uint64_t write_budget_day_bytes;
-    const struct gb_exposed *exposed; /* one for each listener */
     int backlog;
     int64_t started_ms;
     /* Shared, so that any loop can resume a TLS session. */

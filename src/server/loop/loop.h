@@ -39,6 +39,14 @@ struct gb_work;
 #define GB_LOOP_LISTENERS_MAX GB_LIMITS_LISTENERS_MAX
 #define GB_LOOP_ADDRESS_TEXT  128u
 
+/* Whether HTTP and gRPC serve keys to a client that shows no credential. Reads that a token file
+ * grants to `anonymous` are served in any case. server/exposure.h chooses the value. */
+enum gb_anonymous {
+    GB_ANONYMOUS_ALLOWED,
+    GB_ANONYMOUS_LOCAL, /* allowed, but over HTTP only with a host name that no web page can have */
+    GB_ANONYMOUS_REFUSED,
+};
+
 /* An address at which one protocol is served. Constant once the server runs. [any] */
 struct gb_listener {
     const struct gb_protocol *protocol;
@@ -46,9 +54,11 @@ struct gb_listener {
     unsigned number;     /* index among the server's listeners */
     bool tls;
     bool is_unix;
-    bool admin;      /* HTTP only: serves the operator's routes, and no objects */
-    bool sentinel;   /* Redis only: tells clients where the leader is, and serves no objects */
-    int64_t idle_ms; /* idle timeout of its connections; < 0: no limit */
+    bool admin;       /* HTTP only: serves the operator's routes, and no objects */
+    bool sentinel;    /* Redis only: tells clients where the leader is, and serves no objects */
+    bool is_confined; /* a default address that was moved to loopback, for lack of a credential */
+    enum gb_anonymous anonymous;
+    int64_t idle_ms;                    /* idle timeout of its connections; < 0: no limit */
     char address[GB_LOOP_ADDRESS_TEXT]; /* as bound: "127.0.0.1:43211", "[::1]:80", a path */
 };
 

@@ -10,8 +10,12 @@
 
 static bool is_exposed(const char *address)
 {
-    const struct gb_server_listen listen = {.address = address, .access.level = GB_ANONYMOUS_WRITE};
-    return gb_exposure_applies(&listen, 1, 0);
+    struct gb_server_listen listen = {
+        .address = address,
+        .option = "redis",
+        .exposure = {.access = GB_KEYS_FOR_ANYONE, .protection = "--auth-file FILE"}};
+    struct goblin_error error;
+    return gb_exposure_apply(&listen, 1, &error) == GOBLIN_EOPTION;
 }
 
 static void exposure__exempts_only_loopback_and_unix_sockets(void **state)

@@ -163,6 +163,17 @@ enum gb_http_outcome gb_http_respond_text(struct gb_http_conn *conn, int status,
     return respond_with_body(conn, status, "text/plain; charset=utf-8", gb_http_text_of(line));
 }
 
+enum gb_http_outcome gb_http_respond_refusal(struct gb_http_conn *conn, const char *text)
+{
+    char line[256];
+    (void)snprintf(line, sizeof(line), "%s\n", text);
+    struct gb_http_response *response = gb_http_response_copied(conn, gb_http_text_of(line));
+    gb_http_add_field(response, "Content-Type", "text/plain; charset=utf-8");
+    gb_http_add_field(response, "Cache-Control", "no-store");
+    gb_http_add_field(response, "Goblin-Refusal", text);
+    return gb_http_respond(conn, 403, response);
+}
+
 enum gb_http_outcome gb_http_respond_busy(struct gb_http_conn *conn, enum gb_limits_kind limit)
 {
     char text[64];

@@ -24,6 +24,9 @@ enum gb_http_outcome gb_http_respond_error(struct gb_http_conn *conn, int error)
 /* Like gb_http_respond_error, for the result of a read. A Goblin-Error header distinguishes a
  * damaged value from one that could not be read. */
 enum gb_http_outcome gb_http_respond_read_error(struct gb_http_conn *conn, int error);
+/* Responds with 403 when the listener, and not a token, is the obstacle. The text is also in a
+ * Goblin-Refusal header, for clients that read no body. */
+enum gb_http_outcome gb_http_respond_refusal(struct gb_http_conn *conn, const char *text);
 /* Adds the common headers to `response`, decides whether the connection stays open, and queues the
  * response. Sends 502 instead if the headers did not fit. */
 enum gb_http_outcome gb_http_respond(struct gb_http_conn *conn, int status,

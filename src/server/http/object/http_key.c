@@ -1,4 +1,4 @@
-/* Maps a request's host and path to a key, using the rules of --http-map. */
+/* Checks a request's host, and maps it and the path to a key, using the rules of --http-map. */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -16,6 +16,32 @@ static struct gb_http_text without_port(struct gb_http_text host)
         }
     }
     return host;
+}
+
+/* Returns whether a browser takes the host for an IP address, and so does not look it up. */
+static bool is_numeric(struct gb_http_text name)
+{
+    size_t len = 0;
+    while (len < name.len &&
+           (name.at[len] == '.' || (name.at[len] >= '0' && name.at[len] <= '9'))) {
+        len++;
+    }
+    return len == name.len || (name.at[0] == '[' && name.at[name.len - 1] == ']');
+}
+
+bool gb_http_host_is_trusted(const struct gb_http_options *options, struct gb_http_text host)
+{
+    const struct gb_http_text name = without_port(host);
+    if (is_numeric(name) || gb_http_text_same_name(name, GB_HTTP_TEXT("localhost"))) {
+        return true;
+    }
+    for (size_t i = 0; i < options->rule_count; i++) {
+        const char *mapped = options->rules[i].host;
+        if (mapped != nullptr && gb_http_text_same_name(name, gb_http_text_of(mapped))) {
+            return true;
+        }
+    }
+    return false;
 }
 
 /* Returns the first matching rule, or NULL if none matches. Without configured rules, returns a

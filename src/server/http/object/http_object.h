@@ -23,6 +23,10 @@
 #include "server/http/message/http_respond.h"
 #include "server/http/object/http_body.h"
 
+/* Returns whether a request for this host cannot come from a stranger's web page. Such a page can
+ * point its own name at 127.0.0.1 (DNS rebinding), but the browser then sends that name. */
+bool gb_http_host_is_trusted(const struct gb_http_options *options, struct gb_http_text host);
+
 /* Sets the request's rule and key from a host and a path. Returns the key's length without the
  * rule's key prefix.
  * Errors: -ENOENT (no rule matches), -EINVAL (malformed path), -ENOMEM. */

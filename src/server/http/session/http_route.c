@@ -6,6 +6,7 @@
  * the request may proceed.
  */
 #include <errno.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -92,23 +93,53 @@ static bool is_writing(const struct gb_http_request *request)
 
 /* ---- permissions ---------------------------------------------------------------------------- */
 
-/* Responds with 401 or 403 unless the request's token has `role`. Permits the request if the server
- * has no tokens or the endpoint is public. */
+/* Responds with 403 unless the listener serves keys to this client, which shows no credential. */
+static enum gb_http_outcome admit_anonymous(struct gb_http_conn *conn)
+{
+    const struct gb_listener *listener = conn->listener;
+    const char *reason = nullptr;
+    if (listener->anonymous == GB_ANONYMOUS_REFUSED) {
+        reason = "this listener serves no keys without a token; give the server --http-tokens";
+    } else if (listener->anonymous == GB_ANONYMOUS_LOCAL &&
+               !gb_http_host_is_trusted(conn->http->options, conn->request.fields.host)) {
+        reason = "so that no web page can use this listener, it serves keys only to localhost, IP "
+                 "addresses and the names of --http-map; give the server --http-tokens";
+    } else {
+        return GB_HTTP_PENDING;
+    }
+    const char *name = listener->tls ? "https" : "http";
+    char text[200];
+    (void)snprintf(text, sizeof(text), "%s or --open %s", reason, listener->admin ? "admin" : name);
+    return gb_http_respond_refusal(conn, text);
+}
+
+static bool is_cluster_status(const struct gb_http_conn *conn)
+{
+    return path_is(&conn->request, "/_cluster") && gb_http_cluster_is_route(conn);
+}
+
+/* Responds with 401 or 403 unless the endpoint is public, the request's token has `role`, or the
+ * listener serves the request without a token. */
 static enum gb_http_outcome require_role(struct gb_http_conn *conn, enum gb_role role)
 {
     const struct gb_tokens *tokens = conn->http->tokens;
+    const struct gb_http_text authorization = conn->request.fields.authorization;
     const struct route_endpoint *endpoint = find_endpoint(&conn->request);
-    if (tokens == NULL || (endpoint != NULL && endpoint->is_public)) {
-        return GB_HTTP_PENDING;
+    enum gb_tokens_verdict verdict = GB_TOKENS_ALLOWED;
+    if (tokens != nullptr && (endpoint == nullptr || !endpoint->is_public)) {
+        verdict = gb_tokens_check(tokens, authorization, role);
     }
-    switch (gb_tokens_check(tokens, conn->request.fields.authorization, role)) {
-    case GB_TOKENS_ALLOWED:
-        return GB_HTTP_PENDING;
-    case GB_TOKENS_FORBIDDEN:
+    if (verdict == GB_TOKENS_FORBIDDEN) {
         return gb_http_respond_text(conn, 403, "this token does not permit the request");
-    default:
+    }
+    if (verdict == GB_TOKENS_UNKNOWN) {
         return gb_http_respond_text(conn, 401, "a bearer token is required");
     }
+    if (endpoint == nullptr && !is_cluster_status(conn) &&
+        gb_tokens_leave_to_listener(tokens, authorization, role)) {
+        return admit_anonymous(conn);
+    }
+    return GB_HTTP_PENDING;
 }
 
 /* Checks that the request's method and token are permitted on a normal listener. */
@@ -258,7 +289,7 @@ static enum gb_http_outcome route_admin(struct gb_http_conn *conn)
     } else if (path_is(request, "/")) {
         request->step = gb_http_list; /* also lists the keys that the rules hide from HTTP */
         role = conn->http->options->rule_count > 0 ? GB_ROLE_ADMIN : GB_ROLE_READ;
-    } else if (path_is(request, "/_cluster") && gb_http_cluster_is_route(conn)) {
+    } else if (is_cluster_status(conn)) {
         request->step = gb_http_cluster_route;
         role = GB_ROLE_ADMIN;
     } else {

@@ -1,0 +1,31 @@
+/*
+ * Records which command has created a store, where a later start chooses a default by that. The
+ * record is the file CREATOR in each of the store's directories. A store without it keeps its
+ * objects and its mode at every start.
+ *
+ * Blocks: on the drive.
+ */
+#ifndef GB_SERVER_CREATOR_H
+#define GB_SERVER_CREATOR_H
+
+#include <stdint.h>
+
+#include <goblin/options.h>
+
+/* The value is the file's only byte. */
+enum gb_creator : uint8_t {
+    GB_CREATOR_NONE = 0,
+    GB_CREATOR_MEMCACHED = 'm', /* `goblin memcached`, whose caches start empty */
+    /* `goblin serve`, when nothing has chosen the mode. The package's service creates such a cache
+     * before its operator has added a Redis listener. */
+    GB_CREATOR_SERVE = 's',
+};
+
+enum gb_creator gb_creator_read(const struct goblin_options *store);
+
+/* Updates the record after `current` has opened the store. Writes it for a new store, and removes
+ * that of `goblin serve` once something has chosen the mode. */
+int gb_creator_update(const struct goblin_options *store, enum gb_creator current, bool is_new,
+                      struct goblin_error *error);
+
+#endif
