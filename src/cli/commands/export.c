@@ -93,7 +93,7 @@ static int open_parent_dirs(struct export_run *run, char *path)
     int rc = run->dir_fd < 0 ? -errno : 0;
     for (run->name = strsep(&path, "/"); rc == 0 && path != NULL; run->name = strsep(&path, "/")) {
         int fd = -1;
-        if (mkdirat(run->dir_fd, run->name, 0777) == 0 || errno == EEXIST) {
+        if (mkdirat(run->dir_fd, run->name, 0700) == 0 || errno == EEXIST) {
             fd = openat(run->dir_fd, run->name, O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
         }
         if (fd < 0) {
@@ -273,7 +273,7 @@ static enum gb_exit run_export(const struct gb_verb_call *call)
     if (code != GB_EXIT_OK) {
         return code;
     }
-    if (mkdir(out, 0777) == 0 || errno == EEXIST) {
+    if (mkdir(out, 0700) == 0 || errno == EEXIST) {
         run.out_fd = open(out, O_PATH | O_DIRECTORY | O_CLOEXEC);
     } else {
         run.out_fd = -1;
@@ -294,7 +294,7 @@ const struct gb_verb gb_verbs_export = {
     .details = "A file's path below OUT is its key. Keys that are not plain relative paths are\n"
                "reported, and links below OUT are not followed. Exit code 3 means that some\n"
                "objects were not written, or that the store has lost some; 4, that only\n"
-               "damaged values were left out.",
+               "damaged values were left out. Only their owner can read the files.",
     .options = export_options,
     .settings_bytes = sizeof(struct export_settings),
     .operands_min = 2,

@@ -71,7 +71,7 @@ static int open_draft_near_target(struct gb_sink *sink, int at_fd)
     if (sink->target != NULL) {
         dir = sibling_path(sink->target, ".");
     }
-    mode_t mode = sink->durable || sink->old_fd >= 0 ? 0600 : 0666;
+    mode_t mode = sink->is_private || sink->old_fd >= 0 ? 0600 : 0666;
     int rc = -ENOENT;
     if (dir != NULL) {
         rc = gb_draft_open(&sink->draft, at_fd, dir, mode);
@@ -116,8 +116,9 @@ static int open_regular(struct gb_sink *sink, int at_fd, const struct stat *old)
 /* Returns whether `path` has the name of one of a store's files and is in a store's directory. */
 static bool belongs_to_store(const char *path)
 {
-    static const char *const patterns[] = {"GOBLIN",  "CHECKPOINT", "BATCHES", "CLEARS",    "STATE",
-                                           "PENDING", "BLOCKS",     "ORIGIN",  "[0-9]*.seg"};
+    static const char *const patterns[] = {"GOBLIN", "CHECKPOINT", "BATCHES",   "CLEARS",
+                                           "STATE",  "PENDING",    "BLOCKS",    "ORIGIN",
+                                           "SLOTS",  "CREATOR",    "[0-9]*.seg"};
     const char *slash = strrchr(path, '/');
     bool matches = false;
     for (size_t i = 0; i < GB_ARRAY_LEN(patterns); i++) {
@@ -170,6 +171,10 @@ int gb_sink_open_in(struct gb_sink *sink, int dir_fd)
     }
     if (sink->old_fd >= 0 && (fstat(sink->old_fd, &old) != 0 || !S_ISREG(old.st_mode))) {
         return -EINVAL;
+    }
+    sink->is_private = true;
+    if ((old.st_mode & 0077) != 0 && fchmod(sink->old_fd, old.st_mode & 0700) != 0) {
+        return -errno;
     }
     sink->target = strdup(sink->path);
     return open_regular(sink, dir_fd, &old);

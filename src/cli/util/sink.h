@@ -22,7 +22,8 @@ enum gb_sink_method {
 
 struct gb_sink {
     const char *path; /* NULL: standard output */
-    bool durable;     /* set after init: sync the file, and create a new one with mode 0600 */
+    bool durable;     /* set after init: sync the file */
+    bool is_private;  /* set after init: create a new file with mode 0600 */
     enum gb_sink_method method;
     char *target; /* `path` with symbolic links resolved; NULL if they lead to an open descriptor */
     struct gb_draft draft;
@@ -39,7 +40,7 @@ void gb_sink_init(struct gb_sink *sink, const char *path);
 int gb_sink_open(struct gb_sink *sink);
 
 /* Like gb_sink_open, but the path is a file name in `dir_fd` and symbolic links are not followed.
- * An existing file must be a regular file. */
+ * An existing file must be a regular file. Afterwards only its owner has access to the file. */
 int gb_sink_open_in(struct gb_sink *sink, int dir_fd);
 
 int gb_sink_write(struct gb_sink *sink, const void *data, size_t len);

@@ -19,6 +19,17 @@ export_stays_inside_its_directory() {
     run 2 "store's own directory" export empty empty
 }
 
+only_their_owner_reads_exported_files() {
+    printf x >byte
+    run 0 '' init secrets --size 64M
+    run 0 '' put secrets dir/key byte
+    run 0 'exported 1 objects' export secrets copies
+    is "$(stat -c %a copies copies/dir copies/dir/key | xargs)" '700 700 600'
+    chmod 644 copies/dir/key
+    run 0 'exported 1 objects' export secrets copies
+    is "$(stat -c %a copies/dir/key)" 600
+}
+
 export_keeps_the_older_file_of_an_unreadable_object() {
     make_hurt
     mkdir older
@@ -44,6 +55,7 @@ load_reports_the_files_that_do_not_fit() {
 }
 
 scenario export_stays_inside_its_directory
+scenario only_their_owner_reads_exported_files
 scenario export_keeps_the_older_file_of_an_unreadable_object
 scenario load_reports_the_files_that_do_not_fit
 finish
