@@ -38,6 +38,9 @@ static int add_line(struct gb_passwords *auth, char *line, struct goblin_error *
     if (password == NULL) {
         return gb_explain_fail(error, -EINVAL, "expected NAME:PASSWORD, but there is no colon");
     }
+    if (password[0] == '\0') {
+        return gb_explain_fail(error, -EINVAL, "the password is empty, so anyone could log in");
+    }
     if (gb_words_quote_len(name) != 0) {
         return gb_explain_fail(error, -EINVAL, "write NAME:PASSWORD without quotes");
     }
@@ -147,13 +150,12 @@ static int check_table(const struct gb_passwords *auth, const char *path,
         const struct goblin_slice entry = next_entry(auth, &at);
         const char *name = entry.data;
         const int name_len = (int)strcspn(name, ":");
-        const bool is_empty = (size_t)name_len + 1 == entry.len;
         has_user = has_user || name_len > 0;
-        if (name_len > 0 && (is_empty || isblank((unsigned char)name[entry.len - 1]))) {
-            gb_explain_set(error, "authentication file %s: the password of %.*s %s", path, name_len,
-                           name,
-                           is_empty ? "is empty, so anyone can log in"
-                                    : "ends with a blank, which clients must send too");
+        if (name_len > 0 && isblank((unsigned char)name[entry.len - 1])) {
+            gb_explain_set(error,
+                           "authentication file %s: the password of %.*s ends with a blank, which "
+                           "clients must send too",
+                           path, name_len, name);
             gb_explain_scrub(error);
         }
     }

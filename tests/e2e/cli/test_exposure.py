@@ -327,12 +327,24 @@ def test_a_password_file_needs_a_user(site):
         errors = start(site, *command)
         site.process.stop()
         assert re.search("warning.*passwords has no user", errors()), errors()
-    for text, warning in ("default:\n", "default is empty"), ("a:b\ndefault:secret \n", "default ends with a blank"):
-        pathlib.Path("passwords").write_text(text)
-        checked = subprocess.run([GOBLIN, *command, "--check-config"], capture_output=True, text=True, check=True)
-        errors = start(site, *command)
-        site.process.stop()
-        assert warning in checked.stderr and warning in errors() and "secret" not in errors(), errors()
+    pathlib.Path("passwords").write_text("a:b\ndefault:secret \n")
+    checked = subprocess.run([GOBLIN, *command, "--check-config"], capture_output=True, text=True, check=True)
+    errors = start(site, *command)
+    site.process.stop()
+    assert all("default ends with a blank" in text and "secret" not in text for text in (checked.stderr, errors()))
+
+
+def test_an_empty_password_is_refused(site):
+    prepare(site)
+    command = f"{SERVE} --redis 0.0.0.0:0 {PASSWORD}".split()
+    errors = start(site, *command)
+    pathlib.Path("passwords").write_text("a:b\ndefault:\r\n")
+    site.process.send_signal(signal.SIGHUP)
+    until(lambda: "passwords:2: the password is empty" in errors(), "the reload")
+    assert Client(site.process.ports["redis"])("AUTH", "").startswith("WRONGPASS")
+    site.process.stop()
+    for done in attempt(*command, "--check-config"), attempt(*command):
+        assert done.returncode != 0 and "passwords:2: the password is empty" in done.stderr, done
 
 
 def test_a_reload_warns_of_a_doubtful_password(site):
