@@ -10,6 +10,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/modes.h"
 #include "base/rng.h"
 #include "engine/core/store.h"
 #include "engine/log/lane.h"
@@ -45,13 +46,15 @@ static int put_new_key(struct filling *filling)
                       (struct goblin_slice){value, workload->value_bytes}, &options, NULL);
 }
 
-/* Returns the number of objects at which a store refuses a key, or a cache begins to evict. */
+/* Returns the number of objects at which a store refuses a key, or begins to evict. */
 static uint64_t fill(struct filling *filling)
 {
     const struct goblin *store = filling->fixture->store;
     uint64_t count = 0;
-    while (store->options.mode == GOBLIN_MODE_STORE ||
-           atomic_load(&store->evictions.key_limit.phase) < GB_KEY_LIMIT_ACTIVE) {
+    const bool refuses =
+        store->options.mode == GOBLIN_MODE_STORE ||
+        (store->options.mode == GOBLIN_MODE_VOLATILE && !filling->workload.expires);
+    while (refuses || atomic_load(&store->evictions.key_limit.phase) < GB_KEY_LIMIT_ACTIVE) {
         int rc = put_new_key(filling);
         if (rc != GOBLIN_OK) {
             assert_int_equal(rc, -ENOMEM);
@@ -144,19 +147,18 @@ void gb_filling_check_grid(struct gb_fixture *fixture, const struct gb_filling_l
     options->size_bytes = GB_GIB;
     options->segment_bytes = 4 * GB_MIB;
     bool all_hold = true;
-    for (size_t i = 0; i < 8 * count; i++) {
-        bool is_store = (i & 1) != 0;
-        bool is_packed = (i & 2) != 0;
-        bool is_server = (i & 4) != 0;
+    for (size_t i = 0; i < 12 * count; i++) {
+        bool is_packed = (i & 1) != 0;
+        bool is_server = (i & 2) != 0;
         options->create = true;
-        options->memory_bytes = layouts[i / 8].memory_bytes;
-        options->lanes = layouts[i / 8].lanes;
-        options->mode = is_store ? GOBLIN_MODE_STORE : GOBLIN_MODE_CACHE;
+        options->memory_bytes = layouts[i / 12].memory_bytes;
+        options->lanes = layouts[i / 12].lanes;
+        options->mode = (enum goblin_mode)(i / 4 % 3);
         options->index = is_packed ? GOBLIN_INDEX_PACKED : GOBLIN_INDEX_HASHED;
         options->kill_safe = options->defer_listing = is_server;
         options->shrink_reserve = options->catch_sigbus = is_server;
         printf("%u MiB, %u lanes, %s, %s, %s: ", (unsigned)(options->memory_bytes / GB_MIB),
-               options->lanes, is_store ? "store" : "cache", is_packed ? "packed" : "hashed",
+               options->lanes, gb_modes_name(options->mode), is_packed ? "packed" : "hashed",
                is_server ? "server" : "library");
         if (!check_store(fixture, workload)) {
             all_hold = false;
