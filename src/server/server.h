@@ -18,6 +18,7 @@
 
 #include <goblin/goblin.h>
 
+#include "server/creator.h"
 #include "server/exposure.h"
 #include "server/loop/context.h"
 #include "server/loop/log.h"
@@ -65,6 +66,7 @@ struct gb_server_options {
     /* Returns the --memory of a node whose memory_bytes is `bytes`. It gets create_backend_arg. */
     uint64_t (*node_memory_for)(void *arg, uint64_t bytes);
     const enum goblin_mode *requested_mode; /* as goblin_resize_options.mode; may be NULL */
+    enum gb_creator creator;                /* recorded in a new store */
     const char *no_create_flag; /* the option that cleared store.create, for messages; or NULL */
     struct gb_size_flags size_flags; /* NULL members: those of `goblin serve` */
     const char *config_file;         /* the options' source, to warn if it changes; may be NULL */
@@ -121,6 +123,11 @@ int gb_server_check_addresses(const struct gb_server_options *options, const cha
                               struct goblin_error *error);
 /* The same for the protocols of a standalone server, after those two. */
 int gb_server_check_protocols(const struct gb_server_options *options, struct goblin_error *error);
+
+/* These look at a store that the server has not opened. A missing store counts as an empty cache,
+ * and one that is in use as not empty. */
+enum goblin_mode gb_server_store_mode(const struct goblin_options *store);
+bool gb_server_store_is_empty(const struct goblin_options *store);
 
 /* Starts a server, and returns once all listeners accept.
  * Owns: copies *options, but not the data that its pointers refer to. */

@@ -56,9 +56,6 @@ void gb_server_explain_missing_store(const struct gb_server_options *options,
 /* Parts of --check-config, in check_store.c and check_files.c. */
 int gb_server_check_store(const struct gb_server_options *options, struct goblin_error *error);
 bool gb_server_store_is_open(const struct goblin_options *store);
-/* A missing store counts as an empty cache, and one that is in use as not empty. */
-enum goblin_mode gb_server_store_mode(const struct goblin_options *store);
-bool gb_server_store_is_empty(const struct goblin_options *store);
 /* These return 0 if files can be created in `path` or in its directory, or a negative errno. */
 int gb_server_check_dir(const char *path);
 int gb_server_check_parent(const char *path);

@@ -17,6 +17,7 @@
 #include "base/clock.h"
 #include "base/macros.h"
 #include "base/mapping.h"
+#include "base/modes.h"
 #include "base/units.h"
 #include <goblin/stats.h>
 
@@ -82,6 +83,26 @@ static void print_example(const struct gb_listener *listener, const char *exampl
     }
 }
 
+static void print_guarantees(const struct gb_server *server)
+{
+    static const char *const when_full[] = {
+        [GOBLIN_MODE_CACHE] = "evicts any key",
+        [GOBLIN_MODE_STORE] = "refuses writes",
+        [GOBLIN_MODE_VOLATILE] = "evicts only keys with a TTL",
+    };
+    const char *durability = "none: writes survive a kill, but recent ones not a power loss";
+    if (gb_backend_is_replicated(server->backend)) {
+        durability = "synced: writes are on the drives of a majority";
+    } else if (server->options.store.durability == GOBLIN_DURABILITY_SYNCED) {
+        durability = "synced: writes survive a power loss";
+    } else if (server->options.store.durability == GOBLIN_DURABILITY_WRITTEN) {
+        durability = "written: writes survive a kill, but recent ones not a power loss";
+    }
+    const enum goblin_mode mode = server->context.mode;
+    (void)printf("  mode %s: when full, %s\n  durability %s\n", gb_modes_name(mode),
+                 when_full[mode], durability);
+}
+
 static void print_start(struct gb_server *server)
 {
     const struct gb_server_options *options = &server->options;
@@ -93,6 +114,7 @@ static void print_start(struct gb_server *server)
                  options->store.dirs[0], gb_units_format_size(disk, sizeof(disk), stats.disk_bytes),
                  gb_units_format_size(memory, sizeof(memory), options->memory_bytes),
                  server->loop_count, server->loop_count == 1 ? "" : "s");
+    print_guarantees(server);
     for (unsigned i = 0; i < server->listener_count; i++) {
         const struct gb_listener *listener = &server->listeners[i];
         (void)printf("  %-9s %s%s\n", gb_server_listener_name(listener), listener->address,

@@ -212,6 +212,21 @@ static void fit_readers(struct gb_server *server)
     }
 }
 
+/* Outside cache mode, clients would take the objects that a restore has not reached for deleted. */
+static int check_restored(const struct gb_server *server, const struct goblin_stats *stats,
+                          struct goblin_error *error)
+{
+    const struct gb_server_options *options = &server->options;
+    if (stats->restore_unfinished == 0 || stats->store_mode == 0 || options->store.degraded ||
+        options->create_backend != nullptr) {
+        return GOBLIN_OK;
+    }
+    return gb_explain_fail(error, -ENODATA,
+                           "%.250s: a restore did not finish; repeat it with --overwrite, accept "
+                           "the store with goblin check --repair, or serve it with --degraded",
+                           options->store.dirs[0]);
+}
+
 int gb_server_open_store(struct gb_server *server, struct goblin_error *error)
 {
     struct goblin_options options = server->options.store;
@@ -233,6 +248,9 @@ int gb_server_open_store(struct gb_server *server, struct goblin_error *error)
         gb_server_explain_missing_store(&server->options, error);
     }
     if (rc >= 0) {
+        rc = gb_creator_update(&options, server->options.creator, existed == GOBLIN_MISS, error);
+    }
+    if (rc >= 0) {
         struct goblin_stats stats;
         goblin_stats(server->store, &stats);
         server->context.mode = mode_of(&stats);
@@ -246,6 +264,7 @@ int gb_server_open_store(struct gb_server *server, struct goblin_error *error)
         if (stats.store_mode != 0 && stats.memory_used_bytes > stats.memory_budget_bytes / 2) {
             fit_readers(server);
         }
+        rc = check_restored(server, &stats, error);
     }
     return rc;
 }

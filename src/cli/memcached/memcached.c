@@ -97,11 +97,11 @@ static const struct memcached_option_row rows[] = {
     {'S', "enable-sasl", NULL, EFFECT_FLAG, AT(sasl),
      "binary protocol only, with SASL PLAIN; needs -Y or MEMCACHED_SASL_PWDB"},
     {'e', "memory-file", "file", EFFECT_TEXT, AT(memory_file),
-     "without ext_path: keep a store as large as -m in <file>.goblin"},
+     "keep the items over restarts: at ext_path, or else in <file>.goblin"},
     {'Z', "enable-ssl", NULL, EFFECT_FLAG, AT(tls), "TLS on TCP ports; needs -o ssl_chain_cert"},
     {'o', "extended", "list", EFFECT_EXTENDED, 0,
      "comma separated list of\n"
-     "    ext_path=<dir>:<size>  the store, kept over restarts; several: one per drive\n"
+     "    ext_path=<dir>:<size>  the store; several: one per drive\n"
      "                           (default: a temporary directory)\n"
      "    admin=<addr>           the same as --admin\n"
      "    no_create              fail if there is no store at ext_path\n"
@@ -109,8 +109,8 @@ static const struct memcached_option_row rows[] = {
      "                           (written) or after fdatasync (synced)\n"
      "    index=<kind>           hashed (faster) or packed (more items in the same RAM)\n"
      "                           (default: what the store last had, at first hashed)\n"
-     "    max_downtime=<sec>     start empty after a longer downtime; 0: always\n"
-     "                           (default: no limit)\n"
+     "    max_downtime=<sec>     keep the items over a restart that takes no longer\n"
+     "                           (default: 0; with -e, no limit)\n"
      "    maxconns_fast          close connections beyond -c instead of letting them wait\n"
      "    idle_timeout=<sec>     timeout for idle connections (default: 0, none)\n"
      "    ssl_chain_cert=<file>  certificate chain, PEM\n"
@@ -447,9 +447,6 @@ static int finish_settings(struct gb_memcached_settings *settings, struct goblin
     }
     if (settings->no_evict && settings->max_downtime_ms != 0) {
         return gb_explain_option(error, "-o max_downtime: only for a cache; -M never drops items");
-    }
-    if (settings->memory_file != NULL && settings->store_count > 0) {
-        gb_memcached_warn(settings, "-e is ignored: the store at ext_path survives restarts");
     }
     return gb_memcached_listen_finish(settings, error);
 }

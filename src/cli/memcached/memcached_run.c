@@ -143,6 +143,16 @@ static void print_warning(const char *text)
     (void)gb_print_error(GB_EXIT_OK, "memcached: %s", text);
 }
 
+/* Returns whether the cache starts empty, as memcached's does. Its clients count on that when a
+ * delete finds no server. A store that another command has created keeps its objects. */
+static bool starts_empty(const struct gb_memcached_settings *settings,
+                         const struct goblin_options *store)
+{
+    return !settings->no_evict && settings->memory_file == nullptr &&
+           settings->max_downtime_ms == 0 && gb_creator_read(store) == GB_CREATOR_MEMCACHED &&
+           gb_server_store_mode(store) == GOBLIN_MODE_CACHE;
+}
+
 static void fill_store(struct program *program)
 {
     const struct gb_memcached_settings *settings = &program->settings;
@@ -153,7 +163,8 @@ static void fill_store(struct program *program)
     store->never_stale = true;
     store->durability = settings->durability;
     store->index = settings->index;
-    store->max_downtime_ms = settings->max_downtime_ms;
+    store->max_downtime_ms = starts_empty(settings, store) ? -1 : settings->max_downtime_ms;
+    program->server.creator = GB_CREATOR_MEMCACHED;
     if (settings->test_clock) {
         store->clock = gb_testclock_read;
         store->clock_arg = &program->clock_offset_ms;

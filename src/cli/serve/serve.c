@@ -204,6 +204,19 @@ static void add_store_to_advice(struct goblin_error *error, const char *store)
     }
 }
 
+/* Checks, for --check-config, that a standalone server could start. */
+static int check_start(const struct gb_server_options *options, struct goblin_error *error)
+{
+    int result = gb_server_check_files(options, error);
+    if (result >= 0) {
+        result = gb_server_check_addresses(options, NULL, error);
+    }
+    if (result >= 0) {
+        result = gb_server_check_protocols(options, error);
+    }
+    return result;
+}
+
 /* Runs a server on a local store until shutdown; with --check-config, only validates it. */
 static enum gb_exit run_standalone(const struct gb_verb_call *call)
 {
@@ -234,19 +247,15 @@ static enum gb_exit run_standalone(const struct gb_verb_call *call)
         result = fill_server(&options, call->store, settings, &protocols, &error);
     }
     if (result >= 0) {
+        gb_serve_store_choose_mode(&options, protocols.redis != nullptr,
+                                   settings->redis_slots != nullptr);
         result = gb_server_check(&options, &error);
     }
     if (result >= 0) {
         result = gb_serve_access_report(&options, settings, call->config->check, &error);
     }
     if (result >= 0 && call->config->check) {
-        result = gb_server_check_files(&options, &error);
-        if (result >= 0) {
-            result = gb_server_check_addresses(&options, NULL, &error);
-        }
-        if (result >= 0) {
-            result = gb_server_check_protocols(&options, &error);
-        }
+        result = check_start(&options, &error);
     }
     if (result >= 0 && !call->config->check && settings->store == NULL && options.store.create) {
         result = gb_serve_dir_create(dir, &error);

@@ -59,8 +59,8 @@ const struct gb_option gb_serve_options[] = {
      .kind = GB_OPTION_CHOICE,
      .offset = AT(storage.store_mode),
      .value = GB_MODES_CHOICES,
-     .help = "when full, evict any object, none, or those with an expiry (default: as it is, or "
-             "cache)"},
+     .help = "when full, evict any object, none, or those with an expiry (default: as it is; a "
+             "new store is volatile with --redis, else a cache)"},
     {.name = "no-create",
      .kind = GB_OPTION_FLAG,
      .offset = AT(storage.no_create),

@@ -45,6 +45,31 @@ void gb_serve_store_fill(struct gb_server_options *out, const struct gb_session 
     store->log_arg = NULL;
 }
 
+/* Returns whether the start creates the store, or finds an empty cache whose mode nothing chose. */
+static bool is_undecided(const struct goblin_options *store)
+{
+    const struct goblin_resize_options check = {.store = store, .check_only = true};
+    return goblin_resize(&check, nullptr) == -ENOENT ||
+           (gb_creator_read(store) == GB_CREATOR_SERVE &&
+            gb_server_store_mode(store) == GOBLIN_MODE_CACHE && gb_server_store_is_empty(store));
+}
+
+void gb_serve_store_choose_mode(struct gb_server_options *server, bool serves_redis, bool has_slots)
+{
+    struct goblin_options *store = &server->store;
+    const bool has_cache_option = has_slots || store->max_downtime_ms != 0 ||
+                                  store->admit != GOBLIN_ADMIT_ALL ||
+                                  store->write_budget_day_bytes != 0;
+    if (server->requested_mode != nullptr || has_cache_option) {
+        return;
+    }
+    if (!serves_redis) {
+        server->creator = GB_CREATOR_SERVE;
+    } else if (is_undecided(store)) {
+        store->mode = GOBLIN_MODE_VOLATILE;
+    }
+}
+
 /* Returns whether a start would neither create the store nor resize it. */
 static bool stays_as_it_is(const struct goblin_options *store)
 {

@@ -24,6 +24,12 @@ struct gb_serve_store_settings {
 void gb_serve_store_fill(struct gb_server_options *out, const struct gb_session *session,
                          const struct gb_serve_store_settings *settings);
 
+/* Makes a new store volatile if it serves Redis, whose applications keep settings and counters
+ * beside their cache. An option that names a mode, or that only a cache accepts, takes precedence.
+ * Call it after gb_serve_store_fill. */
+void gb_serve_store_choose_mode(struct gb_server_options *server, bool serves_redis,
+                                bool has_slots);
+
 /* Fails if a service's directory is empty because its drive is not mounted yet. With --degraded,
  * only prevents that anything is created. */
 int gb_serve_store_check_drives(struct goblin_options *store, struct goblin_error *error);

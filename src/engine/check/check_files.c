@@ -56,7 +56,8 @@ static int visit_name(void *arg, const char *name)
 {
     static const char *const own[] = {
         "GOBLIN",        GB_CHECKPOINT_NAME, GB_BATCHES_NAME, GB_CLEARS_NAME, GB_STATE_NAME,
-        GB_PENDING_NAME, GB_BLOCKS_NAME,     "HEADS",         "ORIGIN",       "lost+found"};
+        GB_PENDING_NAME, GB_BLOCKS_NAME,     "HEADS",         "ORIGIN",       "SLOTS",
+        "CREATOR",       "lost+found"};
     const struct check_listing *listing = arg;
     struct gb_finding finding = {.problem = GB_PROBLEM_FOREIGN_FILE};
     for (size_t i = 0; i < GB_ARRAY_LEN(own); i++) {

@@ -96,6 +96,7 @@ an_interrupted_restore_is_reported() {
     run 1 'did not finish' check mounted
     run 1 lacks backup mounted lacking
     run 3 lacks export mounted exported
+    run 3 'a restore did not finish; repeat it' serve --store mounted --http 127.0.0.1:0
     run 0 'restored 60' restore whole mounted --overwrite
     is "$("$GOBLIN" ls mounted 2>&1 | wc -l)" 60
     rm -r mounted/*

@@ -45,7 +45,7 @@ class Server(Deployment):
     extra = ()
 
     def options(self):
-        return ["--memcache", ANY_PORT, "--redis", ANY_PORT, "--threads", "2", *self.extra]
+        return ["--memcache", ANY_PORT, "--redis", ANY_PORT, "--store-mode", "cache", "--threads", "2", *self.extra]
 
     def plain(self, host="127.0.0.1"):
         ports = self.process.ports

@@ -41,7 +41,7 @@ def runaway_script(_site, protocol, number):
 
 class RedisServer(Deployment):
     def options(self):
-        return [*super().options(), "--redis", ANY_PORT, "--redis-tls", ANY_PORT]
+        return [*super().options(), "--redis", ANY_PORT, "--redis-tls", ANY_PORT, "--store-mode", "cache"]
 
     def protocols(self):
         return [Redis(self.process.ports["redis"]), Redis(self.process.ports["redis-tls"], tls=True)]

@@ -19,7 +19,7 @@ UNORDERED = {"KEYS": 1, "SMEMBERS": 1, "SUNION": 1, "SINTER": 1, "SDIFF": 1, "SP
              "HGETALL": 2}
 SCANS = {"SCAN": 1, "SSCAN": 1, "HSCAN": 2, "ZSCAN": 2}
 FLUSHES = ("FLUSHDB", "FLUSHALL")
-SERVERS = [[], ["--index", "packed", "--store-mode", "store", "--durability", "written"]]
+SERVERS = [[], ["--store-mode", "volatile"], ["--index", "packed", "--store-mode", "store", "--durability", "written"]]
 FIXED = """HELLO 4; HELLO x; HELLO 2 x; AUTH a; AUTH default a; AUTH a b; AUTH a b c; CLIENT; CLIENT ID x; SCRIPT
 EVAL return -1; EVAL return 1; EVAL return x; SCRIPT FLUSH x; SCRIPT LOAD return; SCRIPT LOAD (
 EVALSHA 63143B6F8007B98C53CA2149822777B3566F9241 0; SCRIPT EXISTS 63143b6f8007b98c53ca2149822777b3566f9241 x

@@ -2,6 +2,7 @@
 import collections
 import concurrent.futures
 import contextlib
+import os
 import socket
 import urllib.request
 
@@ -84,8 +85,11 @@ class Site:
     def __init__(self, directory):
         self.directory, self.process, self.redis = directory, None, None
 
-    def start(self, *options, size="256M", store="store", env=None, redis=True):
+    def start(self, *options, size="256M", store="store", env=None, redis=True, mode="cache"):
+        """A new store gets `mode`, unless `options` name another. With None, the server chooses."""
         d, listener = self.directory, ["--redis", ANY_PORT] * redis
+        if mode and not os.path.exists(f"{d}/{store}/GOBLIN"):
+            options = "--store-mode", mode, *options
         self.process = Server.serve(
             d, "--store", f"{d}/{store}", "--store-size", size, *listener, "--memcache", ANY_PORT,
             "--http", ANY_PORT, "--log-file", d + "/log", "--drain-timeout", "20s", *options, env=env)

@@ -90,19 +90,19 @@ def compile_with(site, launcher, **variables):
 
 @needs(f"{sys.executable} -c 'import django_redis'")
 def test_django(site):
-    site.start()
+    site.start(mode=None)
     expect_pass(site, sys.executable, "django_site.py")
 
 
 @needs("ruby -ractive_support -rredis -e 1")
 def test_rails(site):
-    site.start()
+    site.start(mode=None)
     expect_pass(site, "ruby", "rails.rb")
 
 
 @needs(PHPREDIS, *php_libraries("Illuminate/Cache", "Illuminate/Redis"))
 def test_laravel(site):
-    site.start()
+    site.start(mode=None)
     expect_pass(site, "php", "laravel.php")
 
 
@@ -126,13 +126,13 @@ def test_symfony_through_turnovers_and_kills(site):
 
 @needs(PHPREDIS)
 def test_php_sessions(site):
-    site.start()
+    site.start(mode=None)
     expect_pass(site, "php", "session.php")
 
 
 @needs("command -v ccache")
 def test_ccache(site):
-    site.start()
+    site.start(mode=None)
     storage = url(site) + "|connect-timeout=60000|operation-timeout=60000"
     objects = set()
     for hits in 0, 1:
@@ -145,7 +145,7 @@ def test_ccache(site):
 
 @needs("command -v redis-cli")
 def test_redis_cli(site):
-    site.start()
+    site.start(mode=None)
     cli, keys = ["redis-cli", "-p", port(site)], sorted(f"user:{i}" for i in range(2000))
     commands = [["SET", key, 1] for key in keys]
     commands += [["SET", "large", bytes(MIB)], ["HSET", "h", *range(4)], ["SADD", "s", *range(3)], ["ZADD", "z", *range(8)]]
@@ -161,7 +161,7 @@ def test_redis_cli(site):
 
 @needs("command -v redis-benchmark")
 def test_redis_benchmark(site):
-    redis, tests = site.start(), "PING_INLINE,PING_MBULK,SET,GET,INCR,SADD,HSET,SPOP,ZADD,MSET"
+    redis, tests = site.start(mode=None), "PING_INLINE,PING_MBULK,SET,GET,INCR,SADD,HSET,SPOP,ZADD,MSET"
     report = run(site, "redis-benchmark", "-p", port(site), "-n", "1000", "-t", tests, "--csv")
     expect([row["test"].split()[0] for row in csv.DictReader(report.splitlines())], tests.split(","))
     expect(redis.pipeline(["GET", "counter:__rand_int__"], ["HLEN", "myhash"], ["EXISTS", "myset"]), [b"1000", 1, 0])
@@ -169,7 +169,7 @@ def test_redis_benchmark(site):
 
 @needs("command -v prometheus-redis-exporter")
 def test_prometheus_exporter(site):
-    site.start().pipeline(["MSET", "a", 1, "b", 2], ["SETEX", "c", 900, 3], ["GET", "a"], ["SELECT", 3], ["SET", "d", 4])
+    site.start(mode=None).pipeline(["MSET", "a", 1, "b", 2], ["SETEX", "c", 900, 3], ["GET", "a"], ["SELECT", 3], ["SET", "d", 4])
     site.redis.pipeline(["EVAL", "return 1", 0], ["NOSUCH"])
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     with reserved_port() as own_port:
@@ -197,7 +197,7 @@ if CLIENTS_ALL:
                         "-c", "conda-forge", "sccache"], check=True, timeout=TIMEOUT_S)
         sccache = site.directory + "/conda/bin/sccache"
         print(run(site, sccache, "--version"), end="")
-        redis, objects = site.start(), set()
+        redis, objects = site.start(mode=None), set()
         for hits in 0, 1:
             with reserved_port() as own_port:
                 host = {"SCCACHE_REDIS_ENDPOINT": url(site), "SCCACHE_SERVER_PORT": str(own_port)}
@@ -212,7 +212,7 @@ if CLIENTS_ALL:
     def test_node(site):
         subprocess.run(["npm", "install", "--prefix", site.directory, "--ignore-scripts", "--no-audit", "--no-fund",
                         *NPM_PACKAGES], check=True, timeout=TIMEOUT_S)
-        site.start()
+        site.start(mode=None)
         expect_pass(site, "node", shutil.copy(PROGRAMS / "node.mjs", site.directory))  # beside node_modules
 
 

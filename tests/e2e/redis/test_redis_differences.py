@@ -9,7 +9,7 @@ from resp import new_site
 
 
 def test_goblin_replies_as_the_peer_does():
-    peer, seeds, failures = need_peer(), chosen_seeds(24), 0
+    peer, seeds, failures = need_peer(), chosen_seeds(36), 0
     for number, options in enumerate(SERVERS):
         with new_site() as site, start_peer(peer, site.directory) as port:
             site.start(*options)

@@ -64,7 +64,7 @@ def contents(redis):
 def test_from_redis(site):
     with start_peer("redis-server", site.directory) as port:
         fill(old := Client(port))
-        new = site.start()
+        new = site.start(mode=None)
         run_recipe("From Redis", site, {"old": port, "new": site.process.ports["redis"]})
         expect(len(contents(new)), 2006)
         assert contents(new) == contents(old)
@@ -73,7 +73,7 @@ def test_from_redis(site):
 def test_from_goblin(site):
     with new_site() as source:
         fill(old := source.start())
-        new = site.start()
+        new = site.start(mode=None)
         run_recipe("From another Goblin", site, {"old": source.process.ports["http"], "new": site.process.ports["http"]})
         expect(len(contents(new)), 2006)
         assert contents(new) == contents(old)
@@ -89,7 +89,7 @@ def test_from_memcached(site):
         for number, (key, value) in enumerate(values.items()):
             old.socket.sendall(b"set %b %d %d %d\r\n%b\r\n" % (key, number, number % 2 * 5000, len(value), value))
             expect(old.input.readline(), b"STORED\r\n")
-        new = site.start()
+        new = site.start(mode=None)
 
         def copied():  # the crawler may be busy, or miss an item that moves
             run_recipe("From memcached", site, {"old": process.all_ports[0], "new": site.process.ports["memcache"]})

@@ -77,6 +77,12 @@ static const char *explain_failure(const struct gb_redis_session *session, const
     if (txn->error == GB_KV_ENOTLEADER || txn->error == GB_BACKEND_EFOREIGN) {
         text = gb_redis_route_redirect(session->redis_loop->redis, &session->peer, buffer);
     }
+    if ((txn->error == -ENOSPC || txn->error == -ENOMEM) &&
+        txn->loop->context->mode == GOBLIN_MODE_VOLATILE) {
+        (void)snprintf(buffer, GB_REPLY_ERROR_MAX,
+                       "%s (keys without a TTL are evicted only with --store-mode cache)", text);
+        text = buffer;
+    }
     /* Clients take the other codes of a cluster to mean that nothing was written. */
     const bool needs_err = text != NULL && txn->mode == GB_TXN_IN_PIECES &&
                            !gb_has_prefix(text, "ERR") &&
