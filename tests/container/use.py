@@ -17,6 +17,7 @@ from launch import scratch, until
 
 IMAGE = sys.argv[1]
 URL = "http://127.0.0.1:8080/key"
+TOKEN = "0123456789abcdef"
 MANUAL = pathlib.Path(__file__).parent.joinpath("../../docs/guide/containers.md").read_text()
 fetch = urllib.request.build_opener(urllib.request.ProxyHandler({})).open
 
@@ -112,9 +113,10 @@ with scratch("container") as work:
         fetch(urllib.request.Request(URL, b"value", method="PUT"))
     examples = re.findall(r"(?:command|args): \[(.*)\]", MANUAL)
     assert len(examples) == 2
+    pathlib.Path(work, "data/tokens").write_text(f"read {TOKEN}\n")
     for example in examples:
-        with container(work + "/data", example.split(", ")):
-            assert fetch(URL).read() == b"value"
+        with container(work + "/data", re.sub(r"/\w+/secrets", "/data", example).split(", ")):
+            assert fetch(urllib.request.Request(URL, headers={"Authorization": "Bearer " + TOKEN})).read() == b"value"
     with container(work + "/data", config["Cmd"], ["GOBLIN_STORE=", "GOBLIN_MEMORY="]):
         assert fetch(URL).read() == b"value"
     check_shapes(work + "/data")

@@ -92,7 +92,7 @@ def serve(*options):
 
 
 def head(method, path, length=0):
-    return f"{method} {path} HTTP/1.1\r\nHost: a\r\nContent-Length: {length}\r\n\r\n".encode()
+    return f"{method} {path} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {length}\r\n\r\n".encode()
 
 
 def response(s):
@@ -166,7 +166,7 @@ class Download:
 class Head:
     def __init__(self, server, port, _number):
         self.socket = server.connect(port)
-        self.socket.sendall(b"GET /healthz HTTP/1.1\r\nHost: a\r\nSlow: ")
+        self.socket.sendall(b"GET /healthz HTTP/1.1\r\nHost: localhost\r\nSlow: ")
 
     def step(self):
         self.socket.sendall(b"x")

@@ -7,7 +7,7 @@ set -uo pipefail
 need varnishtest
 
 scripts=$GOBLIN_SOURCE/tests/e2e/http
-serve
+serve --open http # the scripts send any host name
 for script in "$scripts"/*.vtc; do
     checks=$((checks + 1))
     varnishtest -t 60 -D addr="${http%:*}" -D port="${http##*:}" "$script" >vtc.log 2>&1 ||

@@ -70,7 +70,7 @@ def test_values_in_ram_only_are_delivered_after_their_deletion(site):
 def test_more_fast_downloads_than_read_buffers_take_turns(site):
     redis, buffer = site.start("--memory", "16M", "--threads", "1", size="512M"), bytearray(MIB)
     redis("SET", "k", NOISE * 8)
-    for protocol, request in ("redis", b"GET k\r\n"), ("http", b"GET /k HTTP/1.1\r\nHost: a\r\n\r\n"):
+    for protocol, request in ("redis", b"GET k\r\n"), ("http", b"GET /k HTTP/1.1\r\nHost: localhost\r\n\r\n"):
         received = {Client(site.process.ports[protocol]): 0 for _ in range(40)}
         with selectors.DefaultSelector() as selector:
             for client in received:
