@@ -87,9 +87,14 @@ function(goblin_program name main)
     target_link_libraries(${name} PRIVATE goblin_${room})
 endfunction()
 
-# The shared library lib<name>.so, which exports what cmake/lib<name>.map lists. Its objects follow.
+# The shared library lib<name>.so, whose objects follow. It exports its public functions under one
+# symbol version, such as GOBLIN_0.8 or GOBLIN_CLIENT_0.8. So the loader refuses a program that was
+# linked against another minor release, and may have other structs (ADR 26).
 function(goblin_shared_library target name)
-    set(map ${PROJECT_SOURCE_DIR}/cmake/lib${name}.map)
+    string(REPLACE "-" "_" prefix ${name})
+    string(TOUPPER ${prefix}_${PROJECT_VERSION_MAJOR}.${PROJECT_VERSION_MINOR} symbol_version)
+    set(map ${PROJECT_BINARY_DIR}/lib${name}.map)
+    file(CONFIGURE OUTPUT ${map} CONTENT "${symbol_version} { global: ${prefix}_*; local: *; };\n")
     add_library(${target} SHARED ${ARGN})
     target_include_directories(${target} INTERFACE $<BUILD_INTERFACE:${PROJECT_SOURCE_DIR}/include>)
     target_link_options(${target} PRIVATE LINKER:--version-script=${map})

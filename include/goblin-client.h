@@ -7,7 +7,8 @@
  * was written, except for GOBLIN_CLIENT_EUNKNOWN.
  *
  * Structs grow as goblin/version.h describes: zero those that you fill in. Those that the library
- * hands out may gain fields at their end. Bindings call the _sized functions at the end.
+ * hands out may gain fields at their end. Bindings that are written by hand call the _sized
+ * functions at the end.
  *
  * Threads: a client belongs to one thread at a time, and works only during its calls. Callbacks run
  *          inside goblin_client_poll and the blocking calls. They may submit, watch and unwatch;
@@ -62,9 +63,9 @@ struct goblin_client_options {
 };
 
 /* Connects to nothing yet. The options are copied. Errors: -EINVAL, -E2BIG, -ENOMEM, explained. */
-static inline GOBLIN_NODISCARD int goblin_client_open(struct goblin_client **out,
-                                                      const struct goblin_client_options *options,
-                                                      struct goblin_error *error);
+GOBLIN_NODISCARD int goblin_client_open(struct goblin_client **out,
+                                        const struct goblin_client_options *options,
+                                        struct goblin_error *error);
 /* Ends what is pending, with callbacks, and frees watches. Accepts NULL. */
 void goblin_client_close(struct goblin_client *client);
 
@@ -175,9 +176,9 @@ typedef void (*goblin_client_done_fn)(void *arg, const struct goblin_client_answ
 /* Starts a request, which is copied, and returns GOBLIN_OK; `done` is then called once, later.
  * Any number may be in flight, in no particular order. Errors: -EINVAL, -EMSGSIZE, -E2BIG,
  * -ENOMEM. */
-static inline GOBLIN_NODISCARD int goblin_client_submit(struct goblin_client *client,
-                                                        const struct goblin_client_request *request,
-                                                        goblin_client_done_fn done, void *arg);
+GOBLIN_NODISCARD int goblin_client_submit(struct goblin_client *client,
+                                          const struct goblin_client_request *request,
+                                          goblin_client_done_fn done, void *arg);
 
 /* Sends what was submitted, waits up to `timeout_ms` (-1: without limit) for something to happen,
  * and runs callbacks. It may return early without any. GOBLIN_OK or -EDEADLK. */
@@ -185,9 +186,9 @@ int goblin_client_poll(struct goblin_client *client, int timeout_ms);
 
 /* Runs a request and returns its status. Blocks. Owns: *answer, which is set only for GOBLIN_OK, is
  * the caller's until goblin_client_answer_free. `answer` may be NULL. */
-static inline GOBLIN_NODISCARD int goblin_client_execute(
-    struct goblin_client *client, const struct goblin_client_request *request,
-    struct goblin_client_answer **answer);
+GOBLIN_NODISCARD int goblin_client_execute(struct goblin_client *client,
+                                           const struct goblin_client_request *request,
+                                           struct goblin_client_answer **answer);
 void goblin_client_answer_free(struct goblin_client_answer *answer); /* accepts NULL */
 
 /* One operation. These block, and return GOBLIN_OK, GOBLIN_MISS or an error. `version` may be NULL.
@@ -237,9 +238,9 @@ struct goblin_client_page {
 /* Reads one page, which is of one moment. Blocks. GOBLIN_OK or an error; -ENOSPC: the node has
  * given up its ordered keys. Owns: *page, NULL after an error, is the caller's until
  * goblin_client_page_free. */
-static inline GOBLIN_NODISCARD int goblin_client_read_range(struct goblin_client *client,
-                                                            const struct goblin_client_range *range,
-                                                            struct goblin_client_page **page);
+GOBLIN_NODISCARD int goblin_client_read_range(struct goblin_client *client,
+                                              const struct goblin_client_range *range,
+                                              struct goblin_client_page **page);
 void goblin_client_page_free(struct goblin_client_page *page); /* accepts NULL */
 
 /* ---- renewals ------------------------------------------------------------------------------ */
@@ -255,10 +256,9 @@ struct goblin_client_renewal {
  * any of them may have been. Owns: *answer, NULL after an error, is the caller's until
  * goblin_client_answer_free. It has a result for each renewal: GOBLIN_OK, GOBLIN_MISS, or
  * GOBLIN_CHANGED for another version. `answer` may be NULL. */
-static inline GOBLIN_NODISCARD int goblin_client_renew(struct goblin_client *client,
-                                                       const struct goblin_client_renewal *renewals,
-                                                       size_t count,
-                                                       struct goblin_client_answer **answer);
+GOBLIN_NODISCARD int goblin_client_renew(struct goblin_client *client,
+                                         const struct goblin_client_renewal *renewals, size_t count,
+                                         struct goblin_client_answer **answer);
 
 /* ---- watches ------------------------------------------------------------------------------- */
 
@@ -299,14 +299,15 @@ struct goblin_client_prefix {
  * or an expiry is GOBLIN_MISS, with the version that was removed. After a lost connection it
  * reports the difference, deletes included, and GOBLIN_CLIENT_SYNCED again; for that it keeps a
  * copy of every key. Otherwise as goblin_client_watch. */
-static inline GOBLIN_NODISCARD int goblin_client_watch_prefix(
-    struct goblin_client_watch **out, struct goblin_client *client,
-    const struct goblin_client_prefix *prefix, goblin_client_event_fn on_event, void *arg);
+GOBLIN_NODISCARD int goblin_client_watch_prefix(struct goblin_client_watch **out,
+                                                struct goblin_client *client,
+                                                const struct goblin_client_prefix *prefix,
+                                                goblin_client_event_fn on_event, void *arg);
 
 /* Whether a node serves the watch, as of the last poll. If not, what it has reported may be out of
  * date. A node that hangs is noticed after a second and `attempt_ms`. */
 bool goblin_client_watch_is_connected(const struct goblin_client_watch *watch);
-/* Whether the watch is not connected because a node is overloaded. Since 0.5. */
+/* Whether the watch is not connected because a node is overloaded. */
 bool goblin_client_watch_is_refused(const struct goblin_client_watch *watch);
 
 void goblin_client_unwatch(struct goblin_client_watch *watch); /* accepts NULL */
@@ -338,7 +339,7 @@ int goblin_client_lock_status(struct goblin_client_lock *lock, struct goblin_err
  * stays until it expires. Blocks. */
 int goblin_client_unlock(struct goblin_client_lock *lock);
 
-/* ---- the calls that pass the sizes of their structs ---------------------------------------- */
+/* ---- for bindings that are written by hand: see <goblin/version.h> -------------------------- */
 
 struct goblin_client_sizes {
     size_t request;
@@ -367,53 +368,6 @@ int goblin_client_watch_prefix_sized(struct goblin_client_watch **out, struct go
                                      const struct goblin_client_prefix *prefix,
                                      goblin_client_event_fn on_event, void *arg,
                                      size_t prefix_size);
-
-static inline int goblin_client_open(struct goblin_client **out,
-                                     const struct goblin_client_options *options,
-                                     struct goblin_error *error)
-{
-    return goblin_client_open_sized(out, options, error, sizeof(*options));
-}
-
-static inline int goblin_client_submit(struct goblin_client *client,
-                                       const struct goblin_client_request *request,
-                                       goblin_client_done_fn done, void *arg)
-{
-    const struct goblin_client_sizes sizes = {sizeof(*request), sizeof(*request->conditions),
-                                              sizeof(*request->ops)};
-    return goblin_client_submit_sized(client, request, done, arg, sizes);
-}
-
-static inline int goblin_client_execute(struct goblin_client *client,
-                                        const struct goblin_client_request *request,
-                                        struct goblin_client_answer **answer)
-{
-    const struct goblin_client_sizes sizes = {sizeof(*request), sizeof(*request->conditions),
-                                              sizeof(*request->ops)};
-    return goblin_client_execute_sized(client, request, answer, sizes);
-}
-
-static inline int goblin_client_read_range(struct goblin_client *client,
-                                           const struct goblin_client_range *range,
-                                           struct goblin_client_page **page)
-{
-    return goblin_client_read_range_sized(client, range, page, sizeof(*range));
-}
-
-static inline int goblin_client_renew(struct goblin_client *client,
-                                      const struct goblin_client_renewal *renewals, size_t count,
-                                      struct goblin_client_answer **answer)
-{
-    return goblin_client_renew_sized(client, renewals, count, answer, sizeof(*renewals));
-}
-
-static inline int goblin_client_watch_prefix(struct goblin_client_watch **out,
-                                             struct goblin_client *client,
-                                             const struct goblin_client_prefix *prefix,
-                                             goblin_client_event_fn on_event, void *arg)
-{
-    return goblin_client_watch_prefix_sized(out, client, prefix, on_event, arg, sizeof(*prefix));
-}
 
 #ifdef __cplusplus
 }

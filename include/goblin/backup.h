@@ -1,5 +1,5 @@
 /*
- * Backing up an open store as one checksummed stream, and restoring it. Since 0.2.
+ * Backing up an open store as one checksummed stream, and restoring it.
  *
  * A backup keeps keys, values, metadata, versions, expiry times, flags and marks. Writers go on
  * beside it. A key that exists throughout is in it, with one whole value that it had during the
@@ -50,10 +50,9 @@ struct goblin_backup_result {
 
 /* Returns GOBLIN_OK when the stream is complete; look at result->unreadable too. `result` may be
  * NULL. Errors: -ENOMEM; those of `write`; in store mode, the error of a failed read. */
-GOBLIN_SIZED GOBLIN_NODISCARD int goblin_backup(struct goblin *store,
-                                                const struct goblin_backup_options *options,
-                                                struct goblin_backup_result *result,
-                                                struct goblin_error *error);
+GOBLIN_NODISCARD int goblin_backup(struct goblin *store,
+                                   const struct goblin_backup_options *options,
+                                   struct goblin_backup_result *result, struct goblin_error *error);
 
 /* Restores the backup of a store or of a cluster, and syncs. With `store` NULL it only checks the
  * stream. After an error the store keeps the whole objects that came before it; check first, or
@@ -62,10 +61,10 @@ GOBLIN_SIZED GOBLIN_NODISCARD int goblin_backup(struct goblin *store,
  * Errors: -EEXIST (the store has objects); GOBLIN_ENOTSTORE (no backup); GOBLIN_EFORMAT (of a later
  *         release); -ENODATA (truncated); GOBLIN_ECORRUPT; -ENOSPC, also if a cache evicted objects
  *         meanwhile; those of goblin_put and of `read`. */
-GOBLIN_SIZED GOBLIN_NODISCARD int goblin_restore(struct goblin *store,
-                                                 const struct goblin_restore_options *options,
-                                                 struct goblin_backup_result *result,
-                                                 struct goblin_error *error);
+GOBLIN_NODISCARD int goblin_restore(struct goblin *store,
+                                    const struct goblin_restore_options *options,
+                                    struct goblin_backup_result *result,
+                                    struct goblin_error *error);
 
 /* For callers that store objects with versions of their own: the store numbers its later writes
  * above `version`. This is as durable as the next write.
@@ -74,11 +73,11 @@ GOBLIN_NODISCARD int goblin_skip_versions(struct goblin *store, uint64_t version
 
 /* Durably marks the store as holding part of a restore, or removes the mark. A marked store opens
  * with a warning, goblin_check reports it, and its backups count as incomplete. goblin_clear and a
- * repair also remove the mark. Since 0.3.
+ * repair also remove the mark.
  * Errors: -EROFS; those of the device. */
 GOBLIN_NODISCARD int goblin_mark_restoring(struct goblin *store, bool restoring);
 
-/* ---- with the sizes of structs: see <goblin/version.h> --------------------------------------- */
+/* ---- for bindings that are written by hand: see <goblin/version.h> -------------------------- */
 
 GOBLIN_NODISCARD int goblin_backup_sized(struct goblin *store,
                                          const struct goblin_backup_options *options,
@@ -90,23 +89,6 @@ GOBLIN_NODISCARD int goblin_restore_sized(struct goblin *store,
                                           struct goblin_backup_result *result,
                                           struct goblin_error *error, size_t options_size,
                                           size_t result_size);
-
-#ifndef GOBLIN_NO_INLINE
-static inline int goblin_backup(struct goblin *store, const struct goblin_backup_options *options,
-                                struct goblin_backup_result *result, struct goblin_error *error)
-{
-    return goblin_backup_sized(store, options, result, error, sizeof(struct goblin_backup_options),
-                               sizeof(struct goblin_backup_result));
-}
-
-static inline int goblin_restore(struct goblin *store, const struct goblin_restore_options *options,
-                                 struct goblin_backup_result *result, struct goblin_error *error)
-{
-    return goblin_restore_sized(store, options, result, error,
-                                sizeof(struct goblin_restore_options),
-                                sizeof(struct goblin_backup_result));
-}
-#endif
 
 #ifdef __cplusplus
 }

@@ -52,25 +52,23 @@ struct goblin_change {
  *          -EINVAL for more than GOBLIN_BATCH_MAX changes;
  *          -ENOMEM if RAM cannot take so many keys at once.
  *          If a single change caused the error, *which is its index. */
-GOBLIN_SIZED GOBLIN_NODISCARD int goblin_batch_commit(struct goblin *store,
-                                                      struct goblin_change *changes, size_t count,
-                                                      enum goblin_durability durability,
-                                                      size_t *which);
+GOBLIN_NODISCARD int goblin_batch_commit(struct goblin *store, struct goblin_change *changes,
+                                         size_t count, enum goblin_durability durability,
+                                         size_t *which);
 
 /* Like goblin_batch_commit with GOBLIN_DURABILITY_NONE, for event loops. It allocates no memory,
  * and behaves like a put with `nowait`: see "Non-blocking writes" in <goblin/goblin.h>.
  * Errors: -EAGAIN if it would have to wait, or if the batch is not short. Nothing is changed then;
  *         call goblin_batch_commit on another thread, which also reports any lack of space. */
-GOBLIN_SIZED GOBLIN_NODISCARD int goblin_batch_try_commit(struct goblin *store,
-                                                          struct goblin_change *changes,
-                                                          size_t count, size_t *which);
+GOBLIN_NODISCARD int goblin_batch_try_commit(struct goblin *store, struct goblin_change *changes,
+                                             size_t count, size_t *which);
 
 /* Returns the size limit of a batch in bytes: a quarter of a segment, at most 16 MiB. It is half of
  * a segment that has 8 MiB or more, and is smaller than the default of a cache. Each change counts
  * as twice its key, plus its metadata and value, plus 512. One above 16 KiB adds 4096. */
 uint64_t goblin_batch_room(const struct goblin *store);
 
-/* ---- with the sizes of structs: see <goblin/version.h> --------------------------------------- */
+/* ---- for bindings that are written by hand: see <goblin/version.h> -------------------------- */
 
 /* `sizes`: of struct goblin_change and of struct goblin_put_options. */
 GOBLIN_NODISCARD int goblin_batch_commit_sized(struct goblin *store, struct goblin_change *changes,
@@ -79,23 +77,6 @@ GOBLIN_NODISCARD int goblin_batch_commit_sized(struct goblin *store, struct gobl
 GOBLIN_NODISCARD int goblin_batch_try_commit_sized(struct goblin *store,
                                                    struct goblin_change *changes, size_t count,
                                                    size_t *which, const size_t sizes[2]);
-
-#ifndef GOBLIN_NO_INLINE
-static inline int goblin_batch_commit(struct goblin *store, struct goblin_change *changes,
-                                      size_t count, enum goblin_durability durability,
-                                      size_t *which)
-{
-    const size_t sizes[2] = {sizeof(struct goblin_change), sizeof(struct goblin_put_options)};
-    return goblin_batch_commit_sized(store, changes, count, durability, which, sizes);
-}
-
-static inline int goblin_batch_try_commit(struct goblin *store, struct goblin_change *changes,
-                                          size_t count, size_t *which)
-{
-    const size_t sizes[2] = {sizeof(struct goblin_change), sizeof(struct goblin_put_options)};
-    return goblin_batch_try_commit_sized(store, changes, count, which, sizes);
-}
-#endif
 
 #ifdef __cplusplus
 }

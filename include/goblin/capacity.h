@@ -1,5 +1,5 @@
 /*
- * Estimates how many objects fit in a store's memory. Since 0.7.
+ * Estimates how many objects fit in a store's memory.
  *
  * A store keeps every key in RAM, so with small values the memory is full long before the disk is.
  * A program describes its objects in a struct goblin_workload, and goblin_capacity returns how many
@@ -41,25 +41,16 @@ struct goblin_workload {
  * key are not shared.
  * Returns: GOBLIN_OK.
  * Errors:  GOBLIN_EKEY for an impossible key_bytes; -EINVAL unless shared_key_bytes < key_bytes. */
-GOBLIN_SIZED GOBLIN_NODISCARD int goblin_capacity(struct goblin *store,
-                                                  const struct goblin_workload *workload,
-                                                  uint64_t *objects);
+GOBLIN_NODISCARD int goblin_capacity(struct goblin *store, const struct goblin_workload *workload,
+                                     uint64_t *objects);
 
-/* ---- with the sizes of structs: see <goblin/version.h> --------------------------------------- */
+/* ---- for bindings that are written by hand: see <goblin/version.h> -------------------------- */
 
 /* Programs call goblin_capacity, which passes the size of the struct as they were compiled with it.
  * A later library can thus add fields. */
 GOBLIN_NODISCARD int goblin_capacity_sized(struct goblin *store,
                                            const struct goblin_workload *workload,
                                            uint64_t *objects, size_t workload_size);
-
-#ifndef GOBLIN_NO_INLINE
-static inline int goblin_capacity(struct goblin *store, const struct goblin_workload *workload,
-                                  uint64_t *objects)
-{
-    return goblin_capacity_sized(store, workload, objects, sizeof(struct goblin_workload));
-}
-#endif
 
 #ifdef __cplusplus
 }

@@ -90,26 +90,15 @@ const char *goblin_part_name(enum goblin_part part);
  * Errors:  those of goblin_open, in which case no repair is possible; -ENOMEM; the error of a
  *          drive that fails all reads; an error that stopped a repair. All are explained in
  *          `error`. */
-GOBLIN_SIZED GOBLIN_NODISCARD int goblin_check(const struct goblin_check_options *options,
-                                               struct goblin_check_result *result,
-                                               struct goblin_error *error)
-    GOBLIN_SYMBOL(goblin_check_v7);
+GOBLIN_NODISCARD int goblin_check(const struct goblin_check_options *options,
+                                  struct goblin_check_result *result, struct goblin_error *error);
 
-/* ---- with the sizes of structs: see <goblin/version.h> --------------------------------------- */
+/* ---- for bindings that are written by hand: see <goblin/version.h> -------------------------- */
 
 GOBLIN_NODISCARD int goblin_check_sized(const struct goblin_check_options *options,
                                         struct goblin_check_result *result,
                                         struct goblin_error *error, size_t options_size,
                                         size_t store_size, size_t result_size);
-
-#ifndef GOBLIN_NO_INLINE
-static inline int goblin_check(const struct goblin_check_options *options,
-                               struct goblin_check_result *result, struct goblin_error *error)
-{
-    return goblin_check_sized(options, result, error, sizeof(struct goblin_check_options),
-                              sizeof(struct goblin_options), sizeof(struct goblin_check_result));
-}
-#endif
 
 #ifdef __cplusplus
 }

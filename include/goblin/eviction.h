@@ -40,22 +40,13 @@ typedef void (*goblin_evicted_fn)(void *arg, const struct goblin_eviction *evict
  * opens without a callback, and then the feature costs nothing.
  * Threads: any, but not from within the callback.
  * Blocks:  while the callback is running. */
-GOBLIN_SIZED void goblin_watch_evictions(struct goblin *store, goblin_evicted_fn evicted,
-                                         void *arg);
+void goblin_watch_evictions(struct goblin *store, goblin_evicted_fn evicted, void *arg);
 
-/* ---- with the sizes of structs: see <goblin/version.h> --------------------------------------- */
+/* ---- for bindings that are written by hand: see <goblin/version.h> -------------------------- */
 
 /* In each eviction, `info` takes `info_size` bytes (at most 1024), and the later fields follow. */
 void goblin_watch_evictions_sized(struct goblin *store, goblin_evicted_fn evicted, void *arg,
                                   size_t info_size);
-
-#ifndef GOBLIN_NO_INLINE
-static inline void goblin_watch_evictions(struct goblin *store, goblin_evicted_fn evicted,
-                                          void *arg)
-{
-    goblin_watch_evictions_sized(store, evicted, arg, sizeof(struct goblin_info));
-}
-#endif
 
 #ifdef __cplusplus
 }

@@ -103,7 +103,7 @@ char (&GOBLIN_LITERAL_NEEDS_AN_ARRAY(const T (&)[N]))[N * sizeof(T)];
 #define GOBLIN_ARRAY_SIZE(text) sizeof(text)
 #endif
 
-/* A string as a slice, without its terminator. NULL gives an empty one. Since 0.7. */
+/* A string as a slice, without its terminator. NULL gives an empty one. */
 struct goblin_slice goblin_string(const char *text);
 
 /* Opens a store, and with options->create creates it if there is none. Every error is explained in
@@ -116,13 +116,11 @@ struct goblin_slice goblin_string(const char *text);
  *          -EBUSY if the store is open elsewhere; -ENOENT if there is none and `create` is not set.
  *          GOBLIN_EFORMAT, GOBLIN_EIDENTITY, GOBLIN_EOPTION, -ENOMEM, or any errno of the file
  *          system. */
-GOBLIN_SIZED GOBLIN_NODISCARD int goblin_open(struct goblin **out,
-                                              const struct goblin_options *options,
-                                              struct goblin_error *error)
-    GOBLIN_SYMBOL(goblin_open_v7);
+GOBLIN_NODISCARD int goblin_open(struct goblin **out, const struct goblin_options *options,
+                                 struct goblin_error *error);
 
 /* Like goblin_open for one directory, with `kill_safe`, and with `create` unless `size_bytes` is 0.
- * It takes no struct, which suits bindings. Since 0.7. */
+ * It takes no struct, which suits bindings. */
 GOBLIN_NODISCARD int goblin_open_directory(struct goblin **out, const char *dir,
                                            uint64_t size_bytes, uint64_t memory_bytes,
                                            enum goblin_mode mode, struct goblin_error *error);
@@ -195,16 +193,15 @@ struct goblin_put_options {
  * Returns: GOBLIN_OK; or GOBLIN_MISS, GOBLIN_EXISTS or GOBLIN_CHANGED if the condition fails.
  * Errors:  the usual ones. If a flush or sync fails after the value has become visible, it stays
  *          visible, and the error means only that its durability was not reached. */
-GOBLIN_SIZED GOBLIN_NODISCARD int goblin_put(struct goblin *store, struct goblin_slice key,
-                                             struct goblin_slice value,
-                                             const struct goblin_put_options *options,
-                                             uint64_t *version);
+GOBLIN_NODISCARD int goblin_put(struct goblin *store, struct goblin_slice key,
+                                struct goblin_slice value, const struct goblin_put_options *options,
+                                uint64_t *version);
 
 /* Deletes an object. Of `options`, which may be NULL, only condition, if_version, durability and
  * nowait apply. GOBLIN_IF_ABSENT is -EINVAL.
  * Returns: GOBLIN_OK or GOBLIN_MISS; with GOBLIN_IF_VERSION also GOBLIN_CHANGED. */
-GOBLIN_SIZED GOBLIN_NODISCARD int goblin_delete(struct goblin *store, struct goblin_slice key,
-                                                const struct goblin_put_options *options);
+GOBLIN_NODISCARD int goblin_delete(struct goblin *store, struct goblin_slice key,
+                                   const struct goblin_put_options *options);
 
 enum goblin_amend_what {
     GOBLIN_AMEND_EXPIRES = 1u << 0,
@@ -235,9 +232,9 @@ struct goblin_amendment {
  * Errors:  the usual ones; -ENOMEM, because an object's first expiry, flags or marks take some RAM.
  *          A full store has that for a few percent of its objects, or with `shrink_reserve` for an
  *          expiry on each. */
-GOBLIN_SIZED GOBLIN_NODISCARD int goblin_amend(struct goblin *store, struct goblin_slice key,
-                                               const struct goblin_amendment *amendment,
-                                               struct goblin_info *before);
+GOBLIN_NODISCARD int goblin_amend(struct goblin *store, struct goblin_slice key,
+                                  const struct goblin_amendment *amendment,
+                                  struct goblin_info *before);
 
 /* Sets an object's expiry and counts an access, like goblin_amend.
  * Returns: GOBLIN_OK or GOBLIN_MISS. */
@@ -247,8 +244,8 @@ GOBLIN_NODISCARD int goblin_touch(struct goblin *store, struct goblin_slice key,
 /* Describes an object in `info`, which may be NULL, without reading its value. This does not count
  * as an access.
  * Returns: GOBLIN_OK or GOBLIN_MISS. */
-GOBLIN_SIZED GOBLIN_NODISCARD int goblin_stat(struct goblin *store, struct goblin_slice key,
-                                              struct goblin_info *info);
+GOBLIN_NODISCARD int goblin_stat(struct goblin *store, struct goblin_slice key,
+                                 struct goblin_info *info);
 
 /* A page-aligned buffer that only grows. Zero it before its first use, reuse it for any number of
  * gets, and free it with goblin_buffer_free. */
@@ -261,13 +258,12 @@ void goblin_buffer_free(struct goblin_buffer *buffer);
 
 /* Reads the whole value of `key` into `buffer`, its description into `info`, and its metadata into
  * `meta`. The last two may be NULL. It needs no reader: the store keeps some in up to a sixteenth
- * of its memory, and further threads wait. <goblin/reader.h> has faster calls. Since 0.7.
+ * of its memory, and further threads wait. <goblin/reader.h> has faster calls.
  * Returns: GOBLIN_OK, or GOBLIN_MISS with buffer->len 0.
  * Errors:  those of goblin_load; -ENOMEM if the store has no memory even for one reader. */
-GOBLIN_SIZED GOBLIN_NODISCARD int goblin_fetch(struct goblin *store, struct goblin_slice key,
-                                               struct goblin_buffer *buffer,
-                                               struct goblin_info *info,
-                                               struct goblin_buffer *meta);
+GOBLIN_NODISCARD int goblin_fetch(struct goblin *store, struct goblin_slice key,
+                                  struct goblin_buffer *buffer, struct goblin_info *info,
+                                  struct goblin_buffer *meta);
 
 /* Prefetches the memory that the next puts, stats or gets of these keys will need, for all of them
  * at once. If you know several keys in advance, as in a pipeline or a multi-key request, hint 8 to
@@ -282,16 +278,15 @@ void goblin_hint(const struct goblin *store, const struct goblin_slice *keys, si
  * Errors:  the usual ones, if any such operation cannot be made durable. Operations that were
  *          refused earlier do not count. */
 GOBLIN_NODISCARD int goblin_sync(struct goblin *store);
-/* The same for GOBLIN_DURABILITY_WRITTEN. Since 0.6. */
+/* The same for GOBLIN_DURABILITY_WRITTEN. */
 GOBLIN_NODISCARD int goblin_flush(struct goblin *store);
 
 /* With the option `defer_listing`, records the `nowait` changes that returned before this call in
  * the list of buffered changes, or with `kill_safe` saves them. Until then a kill can bring back
  * their keys' older values, so acknowledge them only afterwards. With `nowait` it records nothing.
- * Since 0.3.
  * Blocks:  only while the file system is frozen, or after a failed write.
  * Errors:  -EAGAIN with `nowait`, if there are changes to record;
- *          since 0.7, an error of the device if a change could be neither recorded nor written. A
+ *          an error of the device if a change could be neither recorded nor written. A
  *          kill may then undo any of those changes. Calls fail until the device has taken them. */
 GOBLIN_NODISCARD int goblin_list_changes(struct goblin *store, bool nowait);
 
@@ -307,14 +302,14 @@ GOBLIN_NODISCARD int goblin_checkpoint(struct goblin *store);
 /* Lends part of the store's memory budget to the caller, so that both together stay within one
  * limit. The store keeps fewer bytes of values in RAM, and lends nothing that its keys need. The
  * call frees up to 8 MiB; the rest of a larger loan is freed in the background. A loan counts in
- * memory_other_bytes. Since 0.2.
+ * memory_other_bytes.
  * Blocks:  only while it frees memory, for a few milliseconds at most; never for the disk.
  * Errors:  -ENOMEM if the store cannot spare so much; -EROFS. */
 GOBLIN_NODISCARD int goblin_borrow_memory(struct goblin *store, uint64_t bytes);
 /* Like goblin_borrow_memory, for a caller that limits the number of keys itself: the store keeps no
- * margin for keys that may arrive during the loan. Since 0.5. */
+ * margin for keys that may arrive during the loan. */
 GOBLIN_NODISCARD int goblin_borrow_margin(struct goblin *store, uint64_t bytes);
-/* Returns some or all of the borrowed memory. Since 0.2. */
+/* Returns some or all of the borrowed memory. */
 void goblin_return_memory(struct goblin *store, uint64_t bytes);
 
 /* Called once for each object, and may call into the store. `key` and `info` are valid until it
@@ -339,7 +334,7 @@ typedef int (*goblin_iterate_fn)(void *arg, struct goblin_slice key,
 GOBLIN_NODISCARD int goblin_iterate(struct goblin *store, uint64_t *cursor, size_t limit,
                                     goblin_iterate_fn visit, void *arg);
 
-/* ---- with the sizes of structs: see <goblin/version.h> --------------------------------------- */
+/* ---- for bindings that are written by hand: see <goblin/version.h> -------------------------- */
 
 GOBLIN_NODISCARD int goblin_open_sized(struct goblin **out, const struct goblin_options *options,
                                        struct goblin_error *error, size_t options_size);
@@ -359,47 +354,6 @@ GOBLIN_NODISCARD int goblin_stat_sized(struct goblin *store, struct goblin_slice
 GOBLIN_NODISCARD int goblin_fetch_sized(struct goblin *store, struct goblin_slice key,
                                         struct goblin_buffer *buffer, struct goblin_info *info,
                                         struct goblin_buffer *meta, size_t info_size);
-
-#ifndef GOBLIN_NO_INLINE
-static inline int goblin_fetch(struct goblin *store, struct goblin_slice key,
-                               struct goblin_buffer *buffer, struct goblin_info *info,
-                               struct goblin_buffer *meta)
-{
-    return goblin_fetch_sized(store, key, buffer, info, meta, sizeof(struct goblin_info));
-}
-
-static inline int goblin_open(struct goblin **out, const struct goblin_options *options,
-                              struct goblin_error *error)
-{
-    return goblin_open_sized(out, options, error, sizeof(struct goblin_options));
-}
-
-static inline int goblin_put(struct goblin *store, struct goblin_slice key,
-                             struct goblin_slice value, const struct goblin_put_options *options,
-                             uint64_t *version)
-{
-    return goblin_put_sized(store, key, value, options, version, sizeof(struct goblin_put_options));
-}
-
-static inline int goblin_delete(struct goblin *store, struct goblin_slice key,
-                                const struct goblin_put_options *options)
-{
-    return goblin_delete_sized(store, key, options, sizeof(struct goblin_put_options));
-}
-
-static inline int goblin_amend(struct goblin *store, struct goblin_slice key,
-                               const struct goblin_amendment *amendment, struct goblin_info *before)
-{
-    return goblin_amend_sized(store, key, amendment, before, sizeof(struct goblin_amendment),
-                              sizeof(struct goblin_info));
-}
-
-static inline int goblin_stat(struct goblin *store, struct goblin_slice key,
-                              struct goblin_info *info)
-{
-    return goblin_stat_sized(store, key, info, sizeof(struct goblin_info));
-}
-#endif
 
 #ifdef __cplusplus
 }

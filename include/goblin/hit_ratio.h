@@ -1,6 +1,5 @@
 /*
  * Why gets miss, what a larger or smaller cache would achieve, and which keys are read most.
- * Since 0.5.
  *
  * The figures come from samples in a fixed amount of the store's memory, and begin at the open. A
  * store that is read-only or open for maintenance takes no samples.
@@ -50,7 +49,7 @@ struct goblin_hit_report {
 };
 
 /* Threads: any. */
-GOBLIN_SIZED void goblin_hit_report(struct goblin *store, struct goblin_hit_report *report);
+void goblin_hit_report(struct goblin *store, struct goblin_hit_report *report);
 
 #define GOBLIN_HOT_KEY_BYTES 256
 
@@ -67,17 +66,10 @@ struct goblin_hot_key {
  * Threads: any. */
 size_t goblin_hot_keys(struct goblin *store, struct goblin_hot_key *keys, size_t max);
 
-/* ---- with the sizes of structs: see <goblin/version.h> --------------------------------------- */
+/* ---- for bindings that are written by hand: see <goblin/version.h> -------------------------- */
 
 void goblin_hit_report_sized(struct goblin *store, struct goblin_hit_report *report,
                              size_t report_size);
-
-#ifndef GOBLIN_NO_INLINE
-static inline void goblin_hit_report(struct goblin *store, struct goblin_hit_report *report)
-{
-    goblin_hit_report_sized(store, report, sizeof(struct goblin_hit_report));
-}
-#endif
 
 #ifdef __cplusplus
 }

@@ -23,7 +23,7 @@ extern "C" {
 enum goblin_mode {
     GOBLIN_MODE_CACHE = 0, /* when it is full, the oldest unread objects are evicted */
     GOBLIN_MODE_STORE = 1, /* nothing live is evicted; a full store refuses to grow: -ENOSPC */
-    /* Store mode, except that objects with an expiry are evicted as in a cache. Since 0.7. */
+    /* Store mode, except that objects with an expiry are evicted as in a cache. */
     GOBLIN_MODE_VOLATILE = 2,
 };
 
@@ -163,7 +163,7 @@ struct goblin_options {
     goblin_clock_fn clock; /* NULL: CLOCK_REALTIME */
     void *clock_arg;
 
-    /* Since 0.2. The first four are for stores that are replicas of others. */
+    /* The next four are for stores that are replicas of others. */
     goblin_loss_fn on_loss; /* NULL: damage is only logged and counted */
     void *on_loss_arg;
     bool keep_expired; /* nothing expires; the caller evaluates `expires_ms` and deletes */
@@ -183,7 +183,6 @@ struct goblin_options {
      * downtime. 0: no limit; negative: it always opens empty. */
     int64_t max_downtime_ms;
 
-    /* Since 0.3. */
     /* Store mode treats a kill as a cache does: a key whose buffered change was lost is a miss, and
      * does not show its older value. */
     bool never_stale;
@@ -201,7 +200,6 @@ struct goblin_options {
      * whole objects, at the price of more device reads. Fixed residency ignores it. 0: no link. */
     uint64_t link_rate_bps;
 
-    /* Since 0.4. */
     /* Any open may choose either index, and a writable one records its choice. The packed index
      * always has its keys in order, so `ordered` only decides whether scans are allowed. */
     enum goblin_index index;
@@ -211,7 +209,6 @@ struct goblin_options {
      * `kill_safe` makes it wait for the device. 0: none. */
     uint32_t record_bytes;
 
-    /* Since 0.6. */
     /* Changes with GOBLIN_DURABILITY_NONE survive the death of the process, though not a power
      * loss. Each is copied to a file in the page cache, which takes as much memory as the write
      * blocks. To keep that copy small, a large value waits for the device instead: from 1 MiB with
@@ -223,7 +220,6 @@ struct goblin_options {
     bool shrink_reserve;
     uint8_t spare[6];
 
-    /* Since 0.7. */
     /* If `memory_bytes` is too small, the error or warning names an amount that suffices. A program
      * whose own limit covers more than the store converts that amount here. NULL: it is named as it
      * is. */
@@ -247,34 +243,18 @@ struct goblin_options {
 #endif
 
 /* Sets every option to its default, like GOBLIN_OPTIONS_INIT. */
-GOBLIN_SIZED void goblin_options_init(struct goblin_options *options)
-    GOBLIN_SYMBOL(goblin_options_init_v7);
+void goblin_options_init(struct goblin_options *options);
 
 /* Validates the options without touching a disk.
  * Returns: GOBLIN_OK.
  * Errors:  GOBLIN_EOPTION, with the field, its limit and the remedy in `error`. */
-GOBLIN_SIZED int goblin_options_check(const struct goblin_options *options,
-                                      struct goblin_error *error)
-    GOBLIN_SYMBOL(goblin_options_check_v7);
+int goblin_options_check(const struct goblin_options *options, struct goblin_error *error);
 
-/* ---- with the sizes of structs: see <goblin/version.h> --------------------------------------- */
+/* ---- for bindings that are written by hand: see <goblin/version.h> -------------------------- */
 
 void goblin_options_init_sized(struct goblin_options *options, size_t options_size);
 int goblin_options_check_sized(const struct goblin_options *options, struct goblin_error *error,
                                size_t options_size);
-
-#ifndef GOBLIN_NO_INLINE
-static inline void goblin_options_init(struct goblin_options *options)
-{
-    goblin_options_init_sized(options, sizeof(struct goblin_options));
-}
-
-static inline int goblin_options_check(const struct goblin_options *options,
-                                       struct goblin_error *error)
-{
-    return goblin_options_check_sized(options, error, sizeof(struct goblin_options));
-}
-#endif
 
 #ifdef __cplusplus
 }

@@ -1,6 +1,6 @@
 /*
  * Access to values for threads that have no *reader*, the handle with which one thread reads from
- * the disk (<goblin/reader.h>). Since 0.6.
+ * the disk (<goblin/reader.h>).
  *
  * Such a thread can copy the bytes of a value that are in RAM. It can also *pin* a value, which
  * keeps the value readable after its key has changed, and hand the pin to a thread that has a

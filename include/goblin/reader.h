@@ -43,9 +43,8 @@ struct goblin_reader_options {
  *          reader takes a little more than `chunk_bytes` for each buffer, and 9 KiB for each
  *          request: about 1.75 MiB with the defaults. If that does not fit, it gets 1 buffer and
  *          8 requests for the options that are 0. Such readers may go on to five eighths. */
-GOBLIN_SIZED GOBLIN_NODISCARD int goblin_reader_create(struct goblin_reader **out,
-                                                       struct goblin *store,
-                                                       const struct goblin_reader_options *options);
+GOBLIN_NODISCARD int goblin_reader_create(struct goblin_reader **out, struct goblin *store,
+                                          const struct goblin_reader_options *options);
 
 /* Cancels the requests in flight, waits for the device, and frees the reader. It may be NULL. */
 void goblin_reader_destroy(struct goblin_reader *reader);
@@ -90,17 +89,16 @@ enum goblin_get_flags {
                                       requests with one system call. The eventfd does not announce
                                       that poll */
     GOBLIN_GET_PIN = 1u << 4,      /* allow goblin_pin however small the result is */
-    /* Since 0.4. */
     GOBLIN_GET_ADAPTIVE = 1u << 5, /* exceed `ahead`, up to GOBLIN_AHEAD_MAX, while the consumer
                                        keeps up and half of the reader's buffers are free */
     GOBLIN_GET_CONTINUES =
         1u << 6, /* the request continues a transfer that runs at full speed. While
                                        buffers are spare, it begins with full chunks and full
                                        read-ahead. It brings only a popular object into RAM */
-    /* Since 0.5. Count as an access of the object, but not as a get, hit or miss; for further reads
+    /* Count as an access of the object, but not as a get, hit or miss; for further reads
      * that serve one request of a client. */
     GOBLIN_GET_AUXILIARY = 1u << 7,
-    /* Since 0.6. Read the device only as far as goblin_read_until allows. */
+    /* Read the device only as far as goblin_read_until allows. */
     GOBLIN_GET_LIMITED = 1u << 8,
 };
 
@@ -125,8 +123,7 @@ struct goblin_request {
  * Owns:    the library owns *request until on_done.
  * Errors:  -EAGAIN if too many requests are in flight; GOBLIN_EKEY; -EINVAL. After an error the
  *          request has not started, and no callback is called. */
-GOBLIN_SIZED GOBLIN_NODISCARD int goblin_submit(struct goblin_reader *reader,
-                                                struct goblin_request *request);
+GOBLIN_NODISCARD int goblin_submit(struct goblin_reader *reader, struct goblin_request *request);
 
 /* Delivers the chunks and results that are ready, waiting up to `timeout_ms` for one. With 0 it
  * returns at once, and with a negative value it waits for at least one event. It waits only for the
@@ -150,7 +147,7 @@ void goblin_cancel(struct goblin_reader *reader, struct goblin_request *request)
 /* Raises the limit of a request with GOBLIN_GET_LIMITED to `offset` in the value. Before the end of
  * its range, that is rounded down by less than 16 KiB. A consumer can thus read only what it has
  * space for. Call it from on_chunk, or after goblin_submit and before a poll. It does nothing to
- * any other request, or to one that has ended. Since 0.6.
+ * any other request, or to one that has ended.
  *
  * The limit starts after the first chunk; with GOBLIN_GET_CONTINUES, only if that is resident. A
  * request that reaches its limit ends with GOBLIN_OK, but without a `last` chunk. If it is bringing
@@ -163,7 +160,7 @@ void goblin_read_until(struct goblin_reader *reader, struct goblin_request *requ
 void goblin_release(struct goblin_reader *reader, uint64_t hold);
 
 /* A pin lets several requests read the same value, even if its key is overwritten, deleted or
- * evicted in between, or expires. Since 0.2.
+ * evicted in between, or expires.
  *
  * A pin holds no RAM blocks and no buffers. It keeps the value's disk space from being reused,
  * within a limit: if space is needed and pins hold more than a quarter of the store, or all that
@@ -188,17 +185,16 @@ void goblin_unpin(struct goblin_reader *reader, struct goblin_pin *pin);
 /* Like goblin_submit, for a range of the pinned value. The result is a miss only if the pin has
  * lost that range and the key no longer has the value.
  * Errors:  those of goblin_submit; -EINVAL if the request's key is not the pinned one. */
-GOBLIN_SIZED GOBLIN_NODISCARD int goblin_submit_pinned(struct goblin_reader *reader,
-                                                       struct goblin_request *request,
-                                                       const struct goblin_pin *pin);
+GOBLIN_NODISCARD int goblin_submit_pinned(struct goblin_reader *reader,
+                                          struct goblin_request *request,
+                                          const struct goblin_pin *pin);
 
 /* Submits a request and polls until it ends. The reader's other requests progress meanwhile.
  * Returns: the result that on_done gets, or an error of goblin_submit or goblin_poll.
  * Blocks:  on the device.
  * Errors:  -EAGAIN also if the caller holds so many chunks that the request cannot continue; it
  *          then ends with GOBLIN_ECANCELED. */
-GOBLIN_SIZED GOBLIN_NODISCARD int goblin_get(struct goblin_reader *reader,
-                                             struct goblin_request *request);
+GOBLIN_NODISCARD int goblin_get(struct goblin_reader *reader, struct goblin_request *request);
 
 /* Runs `count` gets in one call. results[i] is what goblin_get would return for requests[i], and
  * on_done is called too unless it is NULL. A key that appears several times is read as often.
@@ -212,9 +208,8 @@ GOBLIN_SIZED GOBLIN_NODISCARD int goblin_get(struct goblin_reader *reader,
  * Errors:  GOBLIN_EKEY or -EINVAL for the arguments; no request is started.
  *          -EAGAIN if the caller holds so many chunks that no request can continue, or an error of
  *          the I/O ring; requests without a result then end with GOBLIN_ECANCELED. */
-GOBLIN_SIZED GOBLIN_NODISCARD int goblin_get_many(struct goblin_reader *reader,
-                                                  struct goblin_request *requests, size_t count,
-                                                  int *results);
+GOBLIN_NODISCARD int goblin_get_many(struct goblin_reader *reader, struct goblin_request *requests,
+                                     size_t count, int *results);
 
 /* Reads the whole value of `key` into `buffer`, its description into `info`, and its metadata into
  * `meta`. The last two may be NULL. Where alignment allows, the device writes the tail directly to
@@ -222,11 +217,11 @@ GOBLIN_SIZED GOBLIN_NODISCARD int goblin_get_many(struct goblin_reader *reader,
  * Returns: GOBLIN_OK, or GOBLIN_MISS with buffer->len 0.
  * Blocks:  on the device.
  * Errors:  those of goblin_get, in store mode also GOBLIN_ECORRUPT; -ENOMEM. */
-GOBLIN_SIZED GOBLIN_NODISCARD int goblin_load(struct goblin_reader *reader, struct goblin_slice key,
-                                              struct goblin_buffer *buffer,
-                                              struct goblin_info *info, struct goblin_buffer *meta);
+GOBLIN_NODISCARD int goblin_load(struct goblin_reader *reader, struct goblin_slice key,
+                                 struct goblin_buffer *buffer, struct goblin_info *info,
+                                 struct goblin_buffer *meta);
 
-/* ---- with the sizes of structs: see <goblin/version.h> --------------------------------------- */
+/* ---- for bindings that are written by hand: see <goblin/version.h> -------------------------- */
 
 GOBLIN_NODISCARD int goblin_reader_create_sized(struct goblin_reader **out, struct goblin *store,
                                                 const struct goblin_reader_options *options,
@@ -244,43 +239,6 @@ GOBLIN_NODISCARD int goblin_get_many_sized(struct goblin_reader *reader,
 GOBLIN_NODISCARD int goblin_load_sized(struct goblin_reader *reader, struct goblin_slice key,
                                        struct goblin_buffer *buffer, struct goblin_info *info,
                                        struct goblin_buffer *meta, size_t info_size);
-
-#ifndef GOBLIN_NO_INLINE
-static inline int goblin_reader_create(struct goblin_reader **out, struct goblin *store,
-                                       const struct goblin_reader_options *options)
-{
-    return goblin_reader_create_sized(out, store, options, sizeof(struct goblin_reader_options));
-}
-
-static inline int goblin_submit(struct goblin_reader *reader, struct goblin_request *request)
-{
-    return goblin_submit_sized(reader, request, sizeof(struct goblin_request));
-}
-
-static inline int goblin_submit_pinned(struct goblin_reader *reader, struct goblin_request *request,
-                                       const struct goblin_pin *pin)
-{
-    return goblin_submit_pinned_sized(reader, request, pin, sizeof(struct goblin_request));
-}
-
-static inline int goblin_get(struct goblin_reader *reader, struct goblin_request *request)
-{
-    return goblin_get_sized(reader, request, sizeof(struct goblin_request));
-}
-
-static inline int goblin_get_many(struct goblin_reader *reader, struct goblin_request *requests,
-                                  size_t count, int *results)
-{
-    return goblin_get_many_sized(reader, requests, count, results, sizeof(struct goblin_request));
-}
-
-static inline int goblin_load(struct goblin_reader *reader, struct goblin_slice key,
-                              struct goblin_buffer *buffer, struct goblin_info *info,
-                              struct goblin_buffer *meta)
-{
-    return goblin_load_sized(reader, key, buffer, info, meta, sizeof(struct goblin_info));
-}
-#endif
 
 #ifdef __cplusplus
 }

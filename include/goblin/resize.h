@@ -1,5 +1,5 @@
 /*
- * Changing the size, the drives or the mode of a closed store. Since 0.2.
+ * Changing the size, the drives or the mode of a closed store.
  *
  * The objects are copied, with their versions, into a new store in the same directories, which then
  * replaces the old one. If the file system has no room for both, the old store's files are removed
@@ -58,24 +58,14 @@ struct goblin_resize_options {
  * Errors: those of goblin_open; -ENOSPC: the file system is too full, or in store mode the objects
  *         do not fit. Unless `error` says that the resize is unfinished, the store is unchanged.
  * Blocks: for as long as copying takes. */
-GOBLIN_SIZED GOBLIN_NODISCARD int goblin_resize(const struct goblin_resize_options *options,
-                                                struct goblin_error *error)
-    GOBLIN_SYMBOL(goblin_resize_v7);
+GOBLIN_NODISCARD int goblin_resize(const struct goblin_resize_options *options,
+                                   struct goblin_error *error);
 
-/* ---- with the sizes of structs: see <goblin/version.h> --------------------------------------- */
+/* ---- for bindings that are written by hand: see <goblin/version.h> -------------------------- */
 
 GOBLIN_NODISCARD int goblin_resize_sized(const struct goblin_resize_options *options,
                                          struct goblin_error *error, size_t options_size,
                                          size_t store_size);
-
-#ifndef GOBLIN_NO_INLINE
-static inline int goblin_resize(const struct goblin_resize_options *options,
-                                struct goblin_error *error)
-{
-    return goblin_resize_sized(options, error, sizeof(struct goblin_resize_options),
-                               sizeof(struct goblin_options));
-}
-#endif
 
 #ifdef __cplusplus
 }

@@ -40,9 +40,8 @@ struct goblin_range {
  *          -ENOMEM if the system is out of memory;
  *          GOBLIN_EKEY if a bound is longer than GOBLIN_KEY_MAX.
  *          A scan can also fail after it has visited some objects. */
-GOBLIN_SIZED GOBLIN_NODISCARD int goblin_scan(struct goblin *store,
-                                              const struct goblin_range *range,
-                                              goblin_iterate_fn visit, void *arg);
+GOBLIN_NODISCARD int goblin_scan(struct goblin *store, const struct goblin_range *range,
+                                 goblin_iterate_fn visit, void *arg);
 
 /* Puts the keys in order as a first scan does, unless they are. Use it to find out whether short
  * scans are cheap.
@@ -83,32 +82,17 @@ typedef int (*goblin_scan_fn)(void *arg, struct goblin_slice key, const struct g
  *          -EBUSY if the reader is already in a scan;
  *          -EAGAIN if all its requests are in use, or the caller holds all its buffers;
  *          an error of the reader's I/O ring. */
-GOBLIN_SIZED GOBLIN_NODISCARD int goblin_scan_values(struct goblin_reader *reader,
-                                                     const struct goblin_range *range,
-                                                     unsigned flags, goblin_scan_fn visit,
-                                                     void *arg);
+GOBLIN_NODISCARD int goblin_scan_values(struct goblin_reader *reader,
+                                        const struct goblin_range *range, unsigned flags,
+                                        goblin_scan_fn visit, void *arg);
 
-/* ---- with the sizes of structs: see <goblin/version.h> --------------------------------------- */
+/* ---- for bindings that are written by hand: see <goblin/version.h> -------------------------- */
 
 GOBLIN_NODISCARD int goblin_scan_sized(struct goblin *store, const struct goblin_range *range,
                                        goblin_iterate_fn visit, void *arg, size_t range_size);
 GOBLIN_NODISCARD int goblin_scan_values_sized(struct goblin_reader *reader,
                                               const struct goblin_range *range, unsigned flags,
                                               goblin_scan_fn visit, void *arg, size_t range_size);
-
-#ifndef GOBLIN_NO_INLINE
-static inline int goblin_scan(struct goblin *store, const struct goblin_range *range,
-                              goblin_iterate_fn visit, void *arg)
-{
-    return goblin_scan_sized(store, range, visit, arg, sizeof(struct goblin_range));
-}
-
-static inline int goblin_scan_values(struct goblin_reader *reader, const struct goblin_range *range,
-                                     unsigned flags, goblin_scan_fn visit, void *arg)
-{
-    return goblin_scan_values_sized(reader, range, flags, visit, arg, sizeof(struct goblin_range));
-}
-#endif
 
 #ifdef __cplusplus
 }

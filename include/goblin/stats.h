@@ -133,8 +133,7 @@ struct goblin_stats {
 };
 
 /* A consistent enough snapshot: each number is exact at some moment of the call. */
-GOBLIN_SIZED void goblin_stats(struct goblin *store, struct goblin_stats *stats)
-    GOBLIN_SYMBOL(goblin_stats_v7);
+void goblin_stats(struct goblin *store, struct goblin_stats *stats);
 
 struct goblin_stats_field {
     const char *name;
@@ -143,32 +142,13 @@ struct goblin_stats_field {
     bool counter;
 };
 
-/* The fields of the caller's struct goblin_stats, in order; *count is their number. Static. */
-GOBLIN_SIZED const struct goblin_stats_field *goblin_stats_fields(size_t *count)
-    GOBLIN_SYMBOL(goblin_stats_fields_v7);
+/* The fields of struct goblin_stats, in order; *count is their number. Static. */
+const struct goblin_stats_field *goblin_stats_fields(size_t *count);
 
-/* For bindings of 0.4 and 0.5, the library also exports goblin_stats_v4, goblin_stats_fields_v4,
- * goblin_options_init_v4, goblin_options_check_v4, goblin_open_v4, goblin_check_v4 and
- * goblin_resize_v4. For those of 0.6, it exports goblin_options_init_v6, goblin_options_check_v6,
- * goblin_open_v6, goblin_check_v6, goblin_resize_v6, goblin_stats_v5 and
- * goblin_stats_fields_v5. */
-
-/* ---- with the sizes of structs: see <goblin/version.h> --------------------------------------- */
+/* ---- for bindings that are written by hand: see <goblin/version.h> -------------------------- */
 
 void goblin_stats_sized(struct goblin *store, struct goblin_stats *stats, size_t stats_size);
 const struct goblin_stats_field *goblin_stats_fields_sized(size_t *count, size_t stats_size);
-
-#ifndef GOBLIN_NO_INLINE
-static inline void goblin_stats(struct goblin *store, struct goblin_stats *stats)
-{
-    goblin_stats_sized(store, stats, sizeof(struct goblin_stats));
-}
-
-static inline const struct goblin_stats_field *goblin_stats_fields(size_t *count)
-{
-    return goblin_stats_fields_sized(count, sizeof(struct goblin_stats));
-}
-#endif
 
 #ifdef __cplusplus
 }

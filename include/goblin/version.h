@@ -1,18 +1,18 @@
 /*
  * Versions, and how the interface grows.
  *
- * A program that was built or written against one release works with every later one. Structs that
- * the caller allocates can gain fields at their end, because each call that takes one is an inline
- * function that passes the struct's size to goblin_NAME_sized. The library treats input fields
- * beyond that size as zero and does not write output fields beyond it. So always zero a struct
- * before filling it. If a program is newer than the library, output fields that the library does
- * not know are zero, and a nonzero input field that it does not know is -E2BIG.
+ * A program that was written for one release works with the next one once it is rebuilt. The shared
+ * libraries export their functions under one symbol version, such as GOBLIN_0.8, which is renamed
+ * in each minor release. The loader therefore refuses a binary that was linked against another one.
  *
- * The library also exports each of these calls under its plain name, with the struct layouts of the
- * release that introduced the call. Bindings that are written by hand, and users of dlsym, call the
- * _sized functions. For tools that generate bindings, defining GOBLIN_NO_INLINE makes the headers
- * declare exported functions instead of the inline ones. Where a call's structs have grown, an asm
- * label then names a symbol that takes them as these headers declare them.
+ * Structs gain fields only at their end or in place of reserved bytes, and zero selects a field's
+ * default. So always zero a struct before filling it.
+ *
+ * A binding that is written by hand copies the structs of one release, and dlsym checks no symbol
+ * version. Wherever it passes a struct, it must call goblin_NAME_sized, which also takes the
+ * struct's size. The library treats input fields beyond that size as zero and does not write output
+ * fields beyond it. If the binding is newer than the library, output fields that the library does
+ * not know are zero, and a nonzero input beyond the library's struct is -E2BIG.
  *
  * struct goblin_slice, goblin_buffer, goblin_error and goblin_stats_field never change.
  */
@@ -25,9 +25,9 @@ extern "C" {
 
 /* Of these headers. */
 #define GOBLIN_VERSION_MAJOR  0
-#define GOBLIN_VERSION_MINOR  7
+#define GOBLIN_VERSION_MINOR  8
 #define GOBLIN_VERSION_PATCH  0
-#define GOBLIN_VERSION_STRING "0.7.0"
+#define GOBLIN_VERSION_STRING "0.8.0"
 
 /* For comparisons: #if GOBLIN_VERSION_NUMBER >= GOBLIN_MAKE_VERSION(0, 2, 0) */
 #define GOBLIN_MAKE_VERSION(major, minor, patch) ((major)*1000000 + (minor)*1000 + (patch))
@@ -37,22 +37,6 @@ extern "C" {
 /* Of the library that the program runs with. The text is static. Threads: any. */
 const char *goblin_version(void);
 int goblin_version_number(void);
-
-/* Marks a call that passes the sizes of its structs. */
-#ifdef GOBLIN_NO_INLINE
-#define GOBLIN_SIZED
-#else
-#define GOBLIN_SIZED static inline
-#endif
-
-/* Marks a call whose structs have grown, and names its symbol for their current layouts. */
-#ifndef GOBLIN_SYMBOL
-#ifdef GOBLIN_NO_INLINE
-#define GOBLIN_SYMBOL(name) __asm__(#name)
-#else
-#define GOBLIN_SYMBOL(name)
-#endif
-#endif
 
 #ifdef __cplusplus
 }

@@ -32,14 +32,13 @@ struct goblin_writer;
  * Errors:  those of goblin_put, except that space is first taken by goblin_writer_write;
  *          -ENOMEM if the memory budget has no block left for another writer;
  *          -EINVAL for `nowait`, because the later calls block. */
-GOBLIN_SIZED GOBLIN_NODISCARD int goblin_writer_begin(struct goblin_writer **out,
-                                                      struct goblin *store, struct goblin_slice key,
-                                                      uint64_t size,
-                                                      const struct goblin_put_options *options);
+GOBLIN_NODISCARD int goblin_writer_begin(struct goblin_writer **out, struct goblin *store,
+                                         struct goblin_slice key, uint64_t size,
+                                         const struct goblin_put_options *options);
 
 /* Starts a value whose bytes are all at hand, as in a local file, with the default options. Like a
  * large goblin_put, it needs no block that other writers hold. The thread must end this writer
- * before it stores any other value or waits for another thread. Since 0.5.
+ * before it stores any other value or waits for another thread.
  * Returns: GOBLIN_OK.
  * Blocks:  if memory is short, until other such writers and large puts have ended.
  * Errors:  those of goblin_put, except that space is first taken by goblin_writer_write. */
@@ -58,8 +57,8 @@ GOBLIN_NODISCARD int goblin_writer_write(struct goblin_writer *writer, const voi
                                          size_t len);
 
 /* Copies `len` bytes that have already been written, starting at `offset` of the value, into
- * `data`. They are verified as in any read. The writer stays usable whatever the result. Since 0.2.
- * Since 0.6 this also works after a write has failed, for the bytes of the earlier writes.
+ * `data`. They are verified as in any read. The writer stays usable whatever the result.
+ * This also works after a write has failed, for the bytes of the earlier writes.
  * Returns: GOBLIN_OK.
  * Blocks:  on the device.
  * Errors:  -EINVAL for bytes that have not been written; GOBLIN_ECORRUPT; an error of the
@@ -68,13 +67,13 @@ GOBLIN_NODISCARD int goblin_writer_read(struct goblin_writer *writer, uint64_t o
                                         size_t len);
 
 /* Replaces these four of the options given to goblin_writer_begin, for callers that learn them only
- * at the end of the value. Since 0.2.
+ * at the end of the value.
  * Returns: GOBLIN_OK.
  * Errors:  -EINVAL if `marks` has a bit outside GOBLIN_MARKS; the writer is unchanged. */
 GOBLIN_NODISCARD int goblin_writer_amend(struct goblin_writer *writer, uint64_t version,
                                          int64_t expires_ms, uint32_t flags, uint8_t marks);
 
-/* Replaces the condition given to goblin_writer_begin. Since 0.5.
+/* Replaces the condition given to goblin_writer_begin.
  * Returns: GOBLIN_OK.
  * Errors:  -EINVAL for an unknown condition; the writer is unchanged. */
 GOBLIN_NODISCARD int goblin_writer_set_condition(struct goblin_writer *writer,
@@ -82,13 +81,13 @@ GOBLIN_NODISCARD int goblin_writer_set_condition(struct goblin_writer *writer,
                                                  uint64_t if_version);
 
 /* For a writer from goblin_writer_begin_copy whose value replaces other objects, which the caller
- * then deletes: a full store treats it as a change that adds no data. Since 0.6.
+ * then deletes: a full store treats it as a change that adds no data.
  * Returns: GOBLIN_OK.
  * Errors:  -EINVAL for any other writer. */
 GOBLIN_NODISCARD int goblin_writer_use_reserve(struct goblin_writer *writer);
 
 /* For a replica of an object that is damaged at its source: the bytes of this writer, its metadata
- * included, will fail every read as damaged ones do. Since 0.4.
+ * included, will fail every read as damaged ones do.
  * Returns: GOBLIN_OK.
  * Errors:  -EINVAL in a cache, without a declared size, or after the first write; -ENOMEM, which
  *          also fails the commit. */
@@ -102,28 +101,18 @@ GOBLIN_NODISCARD int goblin_writer_mark_damaged(struct goblin_writer *writer);
 GOBLIN_NODISCARD int goblin_writer_commit(struct goblin_writer *writer, uint64_t *version);
 
 /* Like goblin_writer_commit, but frees the writer only if it returns GOBLIN_OK. Otherwise the value
- * can still be read with goblin_writer_read, and the caller must abort the writer. Since 0.6. */
+ * can still be read with goblin_writer_read, and the caller must abort the writer. */
 GOBLIN_NODISCARD int goblin_writer_try_commit(struct goblin_writer *writer, uint64_t *version);
 
 /* Discards the value and frees the writer. `writer` may be NULL. */
 void goblin_writer_abort(struct goblin_writer *writer);
 
-/* ---- with the sizes of structs: see <goblin/version.h> --------------------------------------- */
+/* ---- for bindings that are written by hand: see <goblin/version.h> -------------------------- */
 
 GOBLIN_NODISCARD int goblin_writer_begin_sized(struct goblin_writer **out, struct goblin *store,
                                                struct goblin_slice key, uint64_t size,
                                                const struct goblin_put_options *options,
                                                size_t options_size);
-
-#ifndef GOBLIN_NO_INLINE
-static inline int goblin_writer_begin(struct goblin_writer **out, struct goblin *store,
-                                      struct goblin_slice key, uint64_t size,
-                                      const struct goblin_put_options *options)
-{
-    return goblin_writer_begin_sized(out, store, key, size, options,
-                                     sizeof(struct goblin_put_options));
-}
-#endif
 
 #ifdef __cplusplus
 }

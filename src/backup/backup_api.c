@@ -4,7 +4,6 @@
  */
 #include <errno.h>
 #include <stdlib.h>
-#include <string.h>
 
 #include "backup/dump.h"
 #include "backup/rate.h"
@@ -15,34 +14,13 @@
 #define PAGE_BYTES GB_MIB
 #define READ_BYTES (256 * GB_KIB)
 
-/* Copies the caller's options, which may have the size of another release, into the zeroed `own`.
- * Returns -E2BIG if they set a field that this release does not have (docs/adr/0026). */
-static int import_options(void *own, size_t own_size, const void *user, size_t user_size,
-                          struct goblin_error *error)
+/* Copies the totals to `result`, which may be NULL. Returns `rc` if it is an error, and otherwise
+ * GOBLIN_OK. */
+static int finish(struct goblin_backup_result *result, const struct goblin_backup_result *totals,
+                  int rc)
 {
-    gb_explain_set(error, "%s", "");
-    if (user == NULL) {
-        return 0;
-    }
-    memcpy(own, user, gb_min(own_size, user_size));
-    for (size_t i = own_size; i < user_size; i++) {
-        if (((const unsigned char *)user)[i] != 0) {
-            return gb_explain_fail(error, -E2BIG,
-                                   "an option is set that libgoblin %s does not have",
-                                   GOBLIN_VERSION_STRING);
-        }
-    }
-    return 0;
-}
-
-/* Copies the result into the caller's struct, which may be NULL or have another size. Returns `rc`
- * if it is an error, and otherwise GOBLIN_OK. */
-static int export_result(void *user, size_t user_size, const struct goblin_backup_result *own,
-                         int rc)
-{
-    if (user != NULL) {
-        memset(user, 0, user_size);
-        memcpy(user, own, gb_min(user_size, sizeof(*own)));
+    if (result != NULL) {
+        *result = *totals;
     }
     return rc < 0 ? rc : GOBLIN_OK;
 }
@@ -79,21 +57,17 @@ static int write_pages(struct goblin *store, const struct goblin_backup_options 
     return 0;
 }
 
-int goblin_backup_sized(struct goblin *store, const struct goblin_backup_options *options,
-                        struct goblin_backup_result *result, struct goblin_error *error,
-                        size_t options_size, size_t result_size)
+int goblin_backup(struct goblin *store, const struct goblin_backup_options *options,
+                  struct goblin_backup_result *result, struct goblin_error *error)
 {
-    struct goblin_backup_options own = {.write = NULL};
-    struct goblin_backup_result found = {};
-    int rc = import_options(&own, sizeof(own), options, options_size, error);
-    if (rc == 0) {
-        if (store != NULL && own.write != NULL) {
-            rc = write_pages(store, &own, &found, error);
-        } else {
-            rc = gb_explain_fail(error, -EINVAL, "a backup needs a store and `write`");
-        }
+    struct goblin_backup_result totals = {};
+    if (store == NULL || options == NULL || options->write == NULL) {
+        gb_explain_set(error, "a backup needs a store and `write`");
+        return finish(result, &totals, -EINVAL);
     }
-    return export_result(result, result_size, &found, rc);
+    gb_explain_set(error, "%s", "");
+    const int rc = write_pages(store, options, &totals, error);
+    return finish(result, &totals, rc);
 }
 
 /* Feeds the parser from the `read` callback until the input ends, at the requested rate. */
@@ -119,25 +93,23 @@ static int read_pages(struct gb_backup_parser *parser, const struct goblin_resto
     return rc;
 }
 
-int goblin_restore_sized(struct goblin *store, const struct goblin_restore_options *options,
-                         struct goblin_backup_result *result, struct goblin_error *error,
-                         size_t options_size, size_t result_size)
+int goblin_restore(struct goblin *store, const struct goblin_restore_options *options,
+                   struct goblin_backup_result *result, struct goblin_error *error)
 {
-    struct goblin_restore_options own = {.read = NULL};
-    struct goblin_backup_result found = {};
-    int rc = import_options(&own, sizeof(own), options, options_size, error);
-    if (rc == 0 && own.read == NULL) {
-        rc = gb_explain_fail(error, -EINVAL, "a restore needs `read`");
-    } else if (rc == 0) {
-        struct gb_restore restore;
-        rc = gb_restore_init(&restore, store, own.overwrite, error);
-        if (rc >= 0) {
-            rc = read_pages(&restore.parser, &own, error);
-        }
-        if (rc >= 0) {
-            rc = gb_restore_finish(&restore, &found, error);
-        }
-        gb_restore_fini(&restore);
+    struct goblin_backup_result totals = {};
+    if (options == NULL || options->read == NULL) {
+        gb_explain_set(error, "a restore needs `read`");
+        return finish(result, &totals, -EINVAL);
     }
-    return export_result(result, result_size, &found, rc);
+    gb_explain_set(error, "%s", "");
+    struct gb_restore restore;
+    int rc = gb_restore_init(&restore, store, options->overwrite, error);
+    if (rc >= 0) {
+        rc = read_pages(&restore.parser, options, error);
+    }
+    if (rc >= 0) {
+        rc = gb_restore_finish(&restore, &totals, error);
+    }
+    gb_restore_fini(&restore);
+    return finish(result, &totals, rc);
 }

@@ -155,7 +155,7 @@ static inline bool gb_client_is_balanced(const struct goblin_client *client)
     return (client->options.flags & GOBLIN_CLIENT_BALANCED) != 0;
 }
 
-/* Copies a struct from a caller that may have been built for another release. Fields that the
+/* Copies a struct from a binding that may have been written for another release. Fields that the
  * caller lacks are zeroed. Returns GOBLIN_OK, or -E2BIG if a field unknown to this release is not
  * zero. */
 int gb_client_import(void *to, size_t size, const void *from, size_t from_size);

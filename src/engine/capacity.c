@@ -20,7 +20,7 @@
  *
  * Invariant: If a number of objects fits, every smaller number does.
  */
-#include "engine/capacity.h"
+#include <goblin/capacity.h>
 
 #include "base/assert.h"
 #include "engine/core/memory/budget.h"
@@ -146,13 +146,12 @@ static bool fits_packed(const struct capacity_model *model, uint64_t count)
     return fits_in_cache(model, &keys, entries + gb_memory_share(GB_MEMORY_TREE_NODES, entries), 0);
 }
 
-int gb_native_capacity(struct goblin *store, const struct goblin_workload *workload,
-                       uint64_t *objects)
+int goblin_capacity(struct goblin *store, const struct goblin_workload *workload, uint64_t *objects)
 {
     if (gb_store_is_inherited(store)) {
         return GOBLIN_EFORKED;
     }
-    if (workload->key_bytes == 0 || workload->key_bytes > GOBLIN_KEY_MAX) {
+    if (workload == NULL || workload->key_bytes == 0 || workload->key_bytes > GOBLIN_KEY_MAX) {
         return GOBLIN_EKEY;
     }
     if (workload->shared_key_bytes >= workload->key_bytes) {

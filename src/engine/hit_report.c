@@ -368,7 +368,7 @@ static void describe(struct goblin *store, struct goblin_hit_report *report)
     }
 }
 
-void gb_native_hit_report(struct goblin *store, struct goblin_hit_report *report)
+void goblin_hit_report(struct goblin *store, struct goblin_hit_report *report)
 {
     *report = (struct goblin_hit_report){.limit = GOBLIN_LIMIT_NONE};
     if (gb_store_is_inherited(store)) {

@@ -559,11 +559,11 @@ int gb_store_open(struct goblin **out, const struct goblin_options *options, str
     return GOBLIN_OK;
 }
 
-int gb_native_open(struct goblin **out, const struct goblin_options *options,
+int gb_store_start(struct goblin **out, const struct goblin_options *options,
                    struct goblin_error *error)
 {
     struct gb_io *io = NULL;
-    int rc = gb_native_options_check(options, error);
+    int rc = goblin_options_check(options, error);
     if (rc >= 0) {
         rc = gb_drives_choose_io(&io, options, error);
     }

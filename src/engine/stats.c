@@ -24,7 +24,7 @@ static const struct goblin_stats_field fields[] = {
 #define GAUGE(name, help)   {#name, help, offsetof(struct goblin_stats, name), false},
     GOBLIN_STATS(COUNTER, GAUGE)};
 
-const struct goblin_stats_field *gb_native_stats_fields(size_t *count)
+const struct goblin_stats_field *goblin_stats_fields(size_t *count)
 {
     *count = GB_ARRAY_LEN(fields);
     return fields;
@@ -232,7 +232,7 @@ static void count_lasting(struct goblin *store, struct gb_part_sums evictable_pa
     }
 }
 
-void gb_native_stats(struct goblin *store, struct goblin_stats *stats)
+void goblin_stats(struct goblin *store, struct goblin_stats *stats)
 {
     *stats = (struct goblin_stats){};
     if (gb_store_is_inherited(store)) {

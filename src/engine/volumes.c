@@ -26,7 +26,6 @@
 #include "engine/gc/reclaim.h"
 #include "engine/log/footers.h"
 #include "engine/util/error_kinds.h"
-#include "engine/util/native.h"
 
 #define SEGMENTS_WANTED   64u            /* a new store halves its segments until this many fit, */
 #define FITTED_SLOTS_MAX  4096u          /* as long as its table of segments stays this small */
@@ -116,7 +115,7 @@ static void shrink_segments(struct goblin_options *options, const struct volume 
         smaller.segment_bytes = now.segment_bytes / 2;
         if (count_fitting(&now, volumes) >= SEGMENTS_WANTED || smaller.segment_bytes < GB_MIB ||
             smaller.size_bytes / smaller.segment_bytes > FITTED_SLOTS_MAX ||
-            gb_native_options_check(&smaller, NULL) < 0) {
+            goblin_options_check(&smaller, NULL) < 0) {
             return;
         }
         *options = smaller;

@@ -86,6 +86,9 @@ apt purge --autoremove goblin
 
 echo "the README's example builds: shared, static and with CMake"
 apt install ./libgoblin*.deb gcc libc6-dev pkg-config cmake make
+for package in libgoblin0 libgoblin-client0; do # their users depend on one minor release
+    dpkg-query --control-show $package shlibs | grep -E " $package \(>= [0-9.]+\), $package \(<< [0-9.]+~\)$"
+done
 read -ra shared <<<"$(pkg-config --cflags --libs goblin)"
 read -ra static <<<"$(pkg-config --static --cflags --libs goblin)"
 cc hello.c "${shared[@]}" -o shared

@@ -1,18 +1,26 @@
 /*
- * The goblin_*_sized calls, which convert between the caller's struct layouts and the library's
- * (ADR 26). The public headers pass the size of each struct. New fields are only ever appended, and
- * zero means the old behaviour, so a conversion truncates a struct or pads it with zeros. In the
- * usual case of equal sizes, the calls on single objects copy nothing.
+ * The goblin_*_sized calls, for bindings that are written by hand (ADR 26). Such a binding has the
+ * structs of one release, and passes the size of each. Structs grow only at their end, and zero is
+ * a field's default. So each call truncates the binding's structs or pads them with zeros, and then
+ * makes the plain call of the same name.
  */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include <goblin/backup.h>
+#include <goblin/batch.h>
+#include <goblin/capacity.h>
+#include <goblin/check.h>
+#include <goblin/hit_ratio.h>
+#include <goblin/resize.h>
+#include <goblin/scan.h>
+#include <goblin/stats.h>
+#include <goblin/writer.h>
+
 #include "base/bits.h"
 #include "base/explain.h"
-#include "engine/abi/sizes.h"
-#include "engine/capacity.h"
-#include "engine/resize/resize.h"
+#include "engine/read/get_many.h"
 
 /* ---- converting ---------------------------------------------------------------------------- */
 
@@ -72,7 +80,7 @@ int goblin_options_check_sized(const struct goblin_options *options, struct gobl
     if (rc < 0) {
         return rc;
     }
-    return gb_native_options_check(&own, error);
+    return goblin_options_check(&own, error);
 }
 
 int goblin_open_sized(struct goblin **out, const struct goblin_options *options,
@@ -80,31 +88,10 @@ int goblin_open_sized(struct goblin **out, const struct goblin_options *options,
 {
     struct goblin_options own;
     int rc = import_options(&own, sizeof(own), options, options_size, error);
-    if (rc >= 0) {
-        rc = gb_resize_recover(&own, error);
-    }
     if (rc < 0) {
         return rc;
     }
-    return gb_native_open(out, &own, error);
-}
-
-int goblin_open_directory(struct goblin **out, const char *dir, uint64_t size_bytes,
-                          uint64_t memory_bytes, enum goblin_mode mode, struct goblin_error *error)
-{
-    const struct goblin_options options = {.dirs = &dir,
-                                           .dir_count = 1,
-                                           .create = size_bytes != 0,
-                                           .kill_safe = true,
-                                           .size_bytes = size_bytes,
-                                           .memory_bytes = memory_bytes,
-                                           .mode = mode};
-    return goblin_open_sized(out, &options, error, sizeof(options));
-}
-
-struct goblin_slice goblin_string(const char *text)
-{
-    return (struct goblin_slice){text, text != NULL ? strlen(text) : 0};
+    return goblin_open(out, &own, error);
 }
 
 int goblin_resize_sized(const struct goblin_resize_options *options, struct goblin_error *error,
@@ -120,19 +107,19 @@ int goblin_resize_sized(const struct goblin_resize_options *options, struct gobl
     if (rc < 0) {
         return rc;
     }
-    return gb_native_resize(&own, error);
+    return goblin_resize(&own, error);
 }
 
 void goblin_stats_sized(struct goblin *store, struct goblin_stats *stats, size_t stats_size)
 {
     struct goblin_stats own;
-    gb_native_stats(store, &own);
+    goblin_stats(store, &own);
     copy_resized(stats, stats_size, &own, sizeof(own));
 }
 
 const struct goblin_stats_field *goblin_stats_fields_sized(size_t *count, size_t stats_size)
 {
-    const struct goblin_stats_field *fields = gb_native_stats_fields(count);
+    const struct goblin_stats_field *fields = goblin_stats_fields(count);
     *count = gb_min(*count, stats_size / sizeof(uint64_t));
     return fields;
 }
@@ -141,7 +128,7 @@ void goblin_hit_report_sized(struct goblin *store, struct goblin_hit_report *rep
                              size_t report_size)
 {
     struct goblin_hit_report own;
-    gb_native_hit_report(store, &own);
+    goblin_hit_report(store, &own);
     copy_resized(report, report_size, &own, sizeof(own));
 }
 
@@ -153,7 +140,7 @@ int goblin_capacity_sized(struct goblin *store, const struct goblin_workload *wo
     if (rc < 0) {
         return rc;
     }
-    return gb_native_capacity(store, &own, objects);
+    return goblin_capacity(store, &own, objects);
 }
 
 int goblin_check_sized(const struct goblin_check_options *options,
@@ -168,17 +155,42 @@ int goblin_check_sized(const struct goblin_check_options *options,
         rc = import_options(&store, sizeof(store), own.store, store_size, error);
     }
     own.store = &store;
-    if (rc == 0) {
-        int settled = gb_resize_recover(&store, error);
-        rc = settled < 0 ? settled : 0;
-    }
-    if (rc == 0 && result_size == sizeof(*result)) {
-        return gb_native_check(&own, result, error);
-    }
     if (rc >= 0) {
-        rc = gb_native_check(&own, &found, error);
+        rc = goblin_check(&own, &found, error);
     }
     copy_resized(result, result_size, &found, sizeof(found));
+    return rc;
+}
+
+int goblin_backup_sized(struct goblin *store, const struct goblin_backup_options *options,
+                        struct goblin_backup_result *result, struct goblin_error *error,
+                        size_t options_size, size_t result_size)
+{
+    struct goblin_backup_options own;
+    struct goblin_backup_result found = {};
+    int rc = import_options(&own, sizeof(own), options, options_size, error);
+    if (rc >= 0) {
+        rc = goblin_backup(store, &own, &found, error);
+    }
+    if (result != NULL) {
+        copy_resized(result, result_size, &found, sizeof(found));
+    }
+    return rc;
+}
+
+int goblin_restore_sized(struct goblin *store, const struct goblin_restore_options *options,
+                         struct goblin_backup_result *result, struct goblin_error *error,
+                         size_t options_size, size_t result_size)
+{
+    struct goblin_restore_options own;
+    struct goblin_backup_result found = {};
+    int rc = import_options(&own, sizeof(own), options, options_size, error);
+    if (rc >= 0) {
+        rc = goblin_restore(store, &own, &found, error);
+    }
+    if (result != NULL) {
+        copy_resized(result, result_size, &found, sizeof(found));
+    }
     return rc;
 }
 
@@ -188,43 +200,34 @@ int goblin_put_sized(struct goblin *store, struct goblin_slice key, struct gobli
                      const struct goblin_put_options *options, uint64_t *version,
                      size_t options_size)
 {
-    if (options_size == sizeof(*options)) {
-        return gb_native_put(store, key, value, options, version);
-    }
     struct goblin_put_options own;
     int rc = import_struct(&own, sizeof(own), options, options_size);
     if (rc < 0) {
         return rc;
     }
-    return gb_native_put(store, key, value, &own, version);
+    return goblin_put(store, key, value, &own, version);
 }
 
 int goblin_delete_sized(struct goblin *store, struct goblin_slice key,
                         const struct goblin_put_options *options, size_t options_size)
 {
-    if (options_size == sizeof(*options)) {
-        return gb_native_delete(store, key, options);
-    }
     struct goblin_put_options own;
     int rc = import_struct(&own, sizeof(own), options, options_size);
     if (rc < 0) {
         return rc;
     }
-    return gb_native_delete(store, key, &own);
+    return goblin_delete(store, key, &own);
 }
 
 int goblin_amend_sized(struct goblin *store, struct goblin_slice key,
                        const struct goblin_amendment *amendment, struct goblin_info *before,
                        size_t amendment_size, size_t info_size)
 {
-    if (amendment_size == sizeof(*amendment) && info_size == sizeof(*before)) {
-        return gb_native_amend(store, key, amendment, before);
-    }
     struct goblin_amendment own;
     struct goblin_info info = {};
     int rc = import_struct(&own, sizeof(own), amendment, amendment_size);
     if (rc >= 0) {
-        rc = gb_native_amend(store, key, &own, &info);
+        rc = goblin_amend(store, key, &own, &info);
     }
     if (before != NULL && (rc == GOBLIN_OK || rc == GOBLIN_CHANGED)) {
         copy_resized(before, info_size, &info, sizeof(info));
@@ -241,8 +244,11 @@ int goblin_writer_begin_sized(struct goblin_writer **out, struct goblin *store,
     if (rc < 0) {
         return rc;
     }
-    return gb_native_writer_begin(out, store, key, size, &own);
+    return goblin_writer_begin(out, store, key, size, &own);
 }
+
+/* A change must reach to its `version`, which the commit sets. */
+#define CHANGE_SIZE_MIN (offsetof(struct goblin_change, version) + sizeof(uint64_t))
 
 /* A batch in the library's layout. */
 struct native_batch {
@@ -288,13 +294,13 @@ int goblin_batch_commit_sized(struct goblin *store, struct goblin_change *change
                               enum goblin_durability durability, size_t *which,
                               const size_t sizes[2])
 {
-    if (sizes[0] < GB_FIRST_CHANGE_SIZE) {
+    if (sizes[0] < CHANGE_SIZE_MIN) {
         return -EINVAL;
     }
     bool same = sizes[0] == sizeof(*changes) && sizes[1] == sizeof(*changes->options);
-    /* With an empty or oversized batch, the native call reads none of the changes. */
+    /* With an empty or oversized batch, the plain call reads none of the changes. */
     if (same || count == 0 || count > GOBLIN_BATCH_MAX) {
-        return gb_native_batch_commit(store, changes, count, durability, which);
+        return goblin_batch_commit(store, changes, count, durability, which);
     }
     struct native_batch own = {
         .changes = calloc(count, sizeof(*own.changes)),
@@ -304,7 +310,7 @@ int goblin_batch_commit_sized(struct goblin *store, struct goblin_change *change
     int rc = own.changes != NULL && own.options != NULL ? import_batch(&own, changes, sizes, which)
                                                         : -ENOMEM;
     if (rc == 0) {
-        rc = gb_native_batch_commit(store, own.changes, count, durability, which);
+        rc = goblin_batch_commit(store, own.changes, count, durability, which);
         export_versions(&own, changes, sizes[0]);
     }
     free(own.changes);
@@ -315,20 +321,20 @@ int goblin_batch_commit_sized(struct goblin *store, struct goblin_change *change
 int goblin_batch_try_commit_sized(struct goblin *store, struct goblin_change *changes, size_t count,
                                   size_t *which, const size_t sizes[2])
 {
-    if (sizes[0] < GB_FIRST_CHANGE_SIZE) {
+    if (sizes[0] < CHANGE_SIZE_MIN) {
         return -EINVAL;
     }
     bool same = sizes[0] == sizeof(*changes) && sizes[1] == sizeof(*changes->options);
-    /* With an empty or a long batch, the native call reads none of the changes. */
+    /* With an empty or a long batch, the plain call reads none of the changes. */
     if (same || count == 0 || count > GOBLIN_BATCH_SHORT_MAX) {
-        return gb_native_batch_try_commit(store, changes, count, which);
+        return goblin_batch_try_commit(store, changes, count, which);
     }
     struct goblin_change own_changes[GOBLIN_BATCH_SHORT_MAX];
     struct goblin_put_options own_options[GOBLIN_BATCH_SHORT_MAX];
     struct native_batch own = {own_changes, own_options, count};
     int rc = import_batch(&own, changes, sizes, which);
     if (rc == 0) {
-        rc = gb_native_batch_try_commit(store, own.changes, count, which);
+        rc = goblin_batch_try_commit(store, own.changes, count, which);
         export_versions(&own, changes, sizes[0]);
     }
     return rc;
@@ -339,11 +345,8 @@ int goblin_batch_try_commit_sized(struct goblin *store, struct goblin_change *ch
 int goblin_stat_sized(struct goblin *store, struct goblin_slice key, struct goblin_info *info,
                       size_t info_size)
 {
-    if (info != NULL && info_size == sizeof(*info)) {
-        return gb_native_stat(store, key, info);
-    }
     struct goblin_info own;
-    int rc = gb_native_stat(store, key, &own);
+    int rc = goblin_stat(store, key, &own);
     if (rc == GOBLIN_OK && info != NULL) {
         copy_resized(info, info_size, &own, sizeof(own));
     }
@@ -354,12 +357,9 @@ int goblin_load_sized(struct goblin_reader *reader, struct goblin_slice key,
                       struct goblin_buffer *buffer, struct goblin_info *info,
                       struct goblin_buffer *meta, size_t info_size)
 {
-    if (info == NULL || info_size == sizeof(*info)) {
-        return gb_native_load(reader, key, buffer, info, meta);
-    }
     struct goblin_info own;
-    int rc = gb_native_load(reader, key, buffer, &own, meta);
-    if (rc == GOBLIN_OK) {
+    int rc = goblin_load(reader, key, buffer, &own, meta);
+    if (rc == GOBLIN_OK && info != NULL) {
         copy_resized(info, info_size, &own, sizeof(own));
     }
     return rc;
@@ -369,7 +369,7 @@ int goblin_fetch_sized(struct goblin *store, struct goblin_slice key, struct gob
                        struct goblin_info *info, struct goblin_buffer *meta, size_t info_size)
 {
     struct goblin_info own;
-    int rc = gb_native_fetch(store, key, buffer, &own, meta);
+    int rc = goblin_fetch(store, key, buffer, &own, meta);
     if (rc == GOBLIN_OK && info != NULL) {
         copy_resized(info, info_size, &own, sizeof(own));
     }
@@ -384,14 +384,14 @@ int goblin_reader_create_sized(struct goblin_reader **out, struct goblin *store,
     if (rc < 0) {
         return rc;
     }
-    return gb_native_reader_create(out, store, &own);
+    return goblin_reader_create(out, store, &own);
 }
 
 /* Validates a request, which is used in place instead of being converted. */
 static int check_request(const struct goblin_request *request, size_t size)
 {
-    return size < GB_FIRST_REQUEST_SIZE ? -EINVAL
-                                        : check_unknown_fields(request, size, sizeof(*request));
+    return size < sizeof(*request) ? -EINVAL
+                                   : check_unknown_fields(request, size, sizeof(*request));
 }
 
 int goblin_submit_sized(struct goblin_reader *reader, struct goblin_request *request,
@@ -401,7 +401,7 @@ int goblin_submit_sized(struct goblin_reader *reader, struct goblin_request *req
     if (rc < 0) {
         return rc;
     }
-    return gb_native_submit(reader, request);
+    return goblin_submit(reader, request);
 }
 
 int goblin_submit_pinned_sized(struct goblin_reader *reader, struct goblin_request *request,
@@ -411,7 +411,7 @@ int goblin_submit_pinned_sized(struct goblin_reader *reader, struct goblin_reque
     if (rc < 0) {
         return rc;
     }
-    return gb_native_submit_pinned(reader, request, pin);
+    return goblin_submit_pinned(reader, request, pin);
 }
 
 int goblin_get_sized(struct goblin_reader *reader, struct goblin_request *request,
@@ -421,7 +421,7 @@ int goblin_get_sized(struct goblin_reader *reader, struct goblin_request *reques
     if (rc < 0) {
         return rc;
     }
-    return gb_native_get(reader, request);
+    return goblin_get(reader, request);
 }
 
 int goblin_get_many_sized(struct goblin_reader *reader, struct goblin_request *requests,
@@ -434,7 +434,7 @@ int goblin_get_many_sized(struct goblin_reader *reader, struct goblin_request *r
     if (rc < 0) {
         return rc;
     }
-    return gb_native_get_many(reader, requests, count, results, request_size);
+    return gb_get_many_run(reader, requests, count, results, request_size);
 }
 
 int goblin_scan_sized(struct goblin *store, const struct goblin_range *range,
@@ -445,7 +445,7 @@ int goblin_scan_sized(struct goblin *store, const struct goblin_range *range,
     if (rc < 0) {
         return rc;
     }
-    return gb_native_scan(store, &own, visit, arg);
+    return goblin_scan(store, &own, visit, arg);
 }
 
 int goblin_scan_values_sized(struct goblin_reader *reader, const struct goblin_range *range,
@@ -456,5 +456,5 @@ int goblin_scan_values_sized(struct goblin_reader *reader, const struct goblin_r
     if (rc < 0) {
         return rc;
     }
-    return gb_native_scan_values(reader, &own, flags, visit, arg);
+    return goblin_scan_values(reader, &own, flags, visit, arg);
 }

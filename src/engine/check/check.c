@@ -3,6 +3,8 @@
  * of findings. For a repair, it is then opened for writing, without background threads, repaired
  * and closed.
  */
+#include "engine/check/check.h"
+
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -193,7 +195,7 @@ void gb_check_report_repair(struct gb_check *check, const struct gb_finding *fin
 static int open_store(struct gb_check *check, const struct goblin_options *options,
                       struct goblin_error *error)
 {
-    int rc = gb_native_options_check(options, error);
+    int rc = goblin_options_check(options, error);
     struct gb_io *io = NULL;
     if (rc >= 0) {
         rc = gb_drives_choose_io(&io, options, error);
@@ -224,7 +226,7 @@ static int inspect_store(struct gb_check *check, struct goblin_error *error)
         gb_check_objects(check);
     }
     struct goblin_stats stats;
-    gb_native_stats(check->store, &stats);
+    goblin_stats(check->store, &stats);
     check->result->checksum_errors = stats.checksum_errors;
     check->result->read_errors = stats.read_errors;
     rc = goblin_close(check->store);
@@ -292,8 +294,8 @@ static int repair_store(struct gb_check *check, struct goblin_error *error)
     return rc;
 }
 
-int gb_native_check(const struct goblin_check_options *options, struct goblin_check_result *result,
-                    struct goblin_error *error)
+int gb_check_run(const struct goblin_check_options *options, struct goblin_check_result *result,
+                 struct goblin_error *error)
 {
     *result = (struct goblin_check_result){};
     struct gb_check check = {.options = options, .result = result};

@@ -7,6 +7,7 @@
 
 #include <goblin/check.h>
 
+#include "engine/check/check.h"
 #include "engine/core/store.h"
 
 /* The kind of a finding, which determines its repair. Indexes the table of texts in check.c. */

@@ -157,12 +157,12 @@ static int start_read(void *arg, struct goblin_slice key, const struct goblin_in
         .on_done = on_read_done,
         .arg = object,
     };
-    int rc = gb_native_submit(pass->reader, &object->request);
+    int rc = goblin_submit(pass->reader, &object->request);
     while (rc == -EAGAIN) {
         /* A failed request keeps its slot in the reader until its other device reads complete. */
         rc = goblin_poll(pass->reader, -1);
         if (rc >= 0) {
-            rc = gb_native_submit(pass->reader, &object->request);
+            rc = goblin_submit(pass->reader, &object->request);
         }
     }
     if (rc < 0) {
@@ -206,8 +206,8 @@ void gb_check_objects(struct gb_check *check)
     pass.count = (unsigned)gb_min(pass.count != 0 ? pass.count : READS_DEFAULT, READS_MAX);
     pass.reads = calloc(pass.count, sizeof(*pass.reads));
     const struct goblin_reader_options options = {.requests = pass.count};
-    int rc = pass.reads != NULL ? gb_native_reader_create(&pass.reader, check->store, &options)
-                                : -ENOMEM;
+    int rc =
+        pass.reads != NULL ? goblin_reader_create(&pass.reader, check->store, &options) : -ENOMEM;
     if (rc >= 0) {
         for (unsigned i = 0; i < pass.count; i++) {
             pass.reads[i].pass = &pass;

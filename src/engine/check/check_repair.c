@@ -160,7 +160,7 @@ static int remove_object(struct goblin *store, const struct gb_finding *finding)
         .if_version = finding->version,
         .durability = GOBLIN_DURABILITY_SYNCED,
     };
-    int rc = gb_native_delete(store, key, &options);
+    int rc = goblin_delete(store, key, &options);
     return rc < 0 ? rc : 0;
 }
 

@@ -10,8 +10,14 @@
 #include <stdatomic.h>
 #include <stdint.h>
 
+#include <goblin/batch.h>
+#include <goblin/eviction.h>
 #include <goblin/goblin.h>
+#include <goblin/hit_ratio.h>
+#include <goblin/reader.h>
+#include <goblin/scan.h>
 #include <goblin/stats.h>
+#include <goblin/writer.h>
 
 #include "engine/core/admission_state.h"
 #include "engine/core/batches_state.h"
@@ -31,7 +37,6 @@
 #include "engine/disk/state.h"
 #include "engine/io/forks.h"
 #include "engine/util/counters.h"
-#include "engine/util/native.h"
 
 struct gb_packed;
 struct goblin_reader;
@@ -229,8 +234,10 @@ static inline int gb_check_key(struct goblin_slice key)
                                                 enum goblin_log_level level, const char *format,
                                                 ...);
 
-/* Does what goblin_open does, on the given I/O backend and without background threads
- * (maintenance.h).
+/* Does what goblin_open does, except that it does not look for an interrupted resize. */
+int gb_store_start(struct goblin **out, const struct goblin_options *options,
+                   struct goblin_error *error);
+/* Does the same on the given I/O backend and without background threads (maintenance.h).
  * Owns: io, on success and on failure. */
 int gb_store_open(struct goblin **out, const struct goblin_options *options, struct gb_io *io,
                   struct goblin_error *error);

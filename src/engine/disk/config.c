@@ -14,7 +14,6 @@
 #include "base/page_size.h"
 #include "base/units.h"
 #include "engine/util/memory_shares.h"
-#include "engine/util/native.h"
 
 #define MEMORY_MIN        (8 * GB_MIB)
 #define MEMORY_MAX        (UINT64_C(1) << 40) /* so that arena locations fit in an index entry */
@@ -139,8 +138,15 @@ int gb_config_check_dirs(const char *name, const char *const *dirs, size_t count
     return 0;
 }
 
-int gb_native_options_check(const struct goblin_options *options, struct goblin_error *error)
+void goblin_options_init(struct goblin_options *options)
 {
+    *options = (struct goblin_options){};
+}
+
+int goblin_options_check(const struct goblin_options *options, struct goblin_error *error)
+{
+    static const struct goblin_options none;
+    options = options != NULL ? options : &none;
     gb_explain_set(error, "%s", "");
     if (gb_config_check_dirs("dirs", options->dirs, options->dir_count, error) < 0) {
         return GOBLIN_EOPTION;

@@ -16,7 +16,7 @@
 #define GB_MEMORY_DEFAULT (UINT64_C(256) << 20)
 
 /* Replaces each zero in the options by its default, including defaults that depend on other
- * options. The options must have passed gb_native_options_check. */
+ * options. The options must have passed goblin_options_check. */
 void gb_config_resolve(struct goblin_options *options);
 
 /* Returns the size limit of a batch for resolved options. A lane's part of it fits in one segment,

@@ -13,7 +13,6 @@
 #include "engine/gc/evictable_parts.h"
 
 #include "base/parts.h"
-#include "engine/util/native.h"
 
 /* Steps of this size with this pause between them take about a hundredth of one CPU. */
 #define STEP_OBJECTS 10000u
@@ -39,7 +38,7 @@ static int add_if_evictable(void *arg, struct goblin_slice key, const struct gob
     }
     unsigned char buffer[GB_PARTS_KEY_BYTES];
     struct goblin_info owner;
-    const int rc = gb_native_stat(weighing->store, gb_parts_owner(key, buffer), &owner);
+    const int rc = goblin_stat(weighing->store, gb_parts_owner(key, buffer), &owner);
     if (rc != GOBLIN_OK || owner.expires_ms != 0) {
         weighing->sums->disk_bytes += gb_span((uint32_t)key.len, info->size);
         weighing->sums->key_bytes += GB_HEADER_WIDE_BYTES + key.len;

@@ -10,7 +10,6 @@
 #include "base/bits.h"
 #include "engine/read/reader.h"
 #include "engine/util/memory_shares.h"
-#include "engine/util/native.h"
 
 /* The requests that each reader can hold. A call makes one, but a failed request may keep its place
  * until its device reads have ended, so the next call needs a second place. */
@@ -57,7 +56,7 @@ static int create_reader(struct goblin *store, bool is_first, struct goblin_read
     int rc = gb_reader_try_create(out, store, &options);
     if (rc == -ENOMEM && is_first) {
         options.buffers = 1;
-        rc = gb_native_reader_create(out, store, &options);
+        rc = goblin_reader_create(out, store, &options);
     }
     return rc;
 }
@@ -97,8 +96,8 @@ static void return_reader(struct gb_fetch_pool *pool, struct goblin_reader *read
     (void)pthread_mutex_unlock(&pool->lock);
 }
 
-int gb_native_fetch(struct goblin *store, struct goblin_slice key, struct goblin_buffer *buffer,
-                    struct goblin_info *info, struct goblin_buffer *meta)
+int goblin_fetch(struct goblin *store, struct goblin_slice key, struct goblin_buffer *buffer,
+                 struct goblin_info *info, struct goblin_buffer *meta)
 {
     if (gb_store_is_inherited(store)) {
         return GOBLIN_EFORKED;
@@ -108,7 +107,7 @@ int gb_native_fetch(struct goblin *store, struct goblin_slice key, struct goblin
     if (rc < 0) {
         return rc;
     }
-    rc = gb_native_load(reader, key, buffer, info, meta);
+    rc = goblin_load(reader, key, buffer, info, meta);
     return_reader(&store->fetch_pool, reader);
     return rc;
 }

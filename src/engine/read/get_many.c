@@ -3,6 +3,8 @@
  * their cache misses and device reads overlap. For each group it prefetches all buckets, then all
  * items, starts the requests, and submits their device reads together.
  */
+#include "engine/read/get_many.h"
+
 #include <errno.h>
 
 #include "engine/read/reader_internal.h"
@@ -110,8 +112,8 @@ static void cancel_pending(struct many *many)
     }
 }
 
-int gb_native_get_many(struct goblin_reader *reader, struct goblin_request *requests, size_t count,
-                       int *results, size_t stride)
+int gb_get_many_run(struct goblin_reader *reader, struct goblin_request *requests, size_t count,
+                    int *results, size_t stride)
 {
     if (gb_store_is_inherited(reader->store)) {
         return GOBLIN_EFORKED;
@@ -140,4 +142,10 @@ int gb_native_get_many(struct goblin_reader *reader, struct goblin_request *requ
         cancel_pending(&many);
     }
     return rc < 0 ? rc : GOBLIN_OK;
+}
+
+int goblin_get_many(struct goblin_reader *reader, struct goblin_request *requests, size_t count,
+                    int *results)
+{
+    return gb_get_many_run(reader, requests, count, results, sizeof(*requests));
 }

@@ -1,8 +1,7 @@
 /*
  * Readers: their creation, their chunk buffers, and the public calls that submit, poll and wait for
  * requests. Each request in progress occupies a *get* (struct gb_get), which has two *windows*,
- * buffers for the checksums of the value. reader_internal.h introduces the other terms. A
- * gb_native_ function implements the goblin_ call of the same name (util/native.h).
+ * buffers for the checksums of the value. reader_internal.h introduces the other terms.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -185,8 +184,8 @@ int gb_reader_try_create(struct goblin_reader **out, struct goblin *store,
     return GOBLIN_OK;
 }
 
-int gb_native_reader_create(struct goblin_reader **out, struct goblin *store,
-                            const struct goblin_reader_options *options)
+int goblin_reader_create(struct goblin_reader **out, struct goblin *store,
+                         const struct goblin_reader_options *options)
 {
     if (gb_store_is_inherited(store)) {
         return GOBLIN_EFORKED;
@@ -332,7 +331,7 @@ static int check_request(const struct goblin_reader *reader, const struct goblin
     return reader->free_gets == NULL ? -EAGAIN : 0;
 }
 
-int gb_native_submit(struct goblin_reader *reader, struct goblin_request *request)
+int goblin_submit(struct goblin_reader *reader, struct goblin_request *request)
 {
     int rc = check_request(reader, request);
     if (rc < 0) {
@@ -345,8 +344,8 @@ int gb_native_submit(struct goblin_reader *reader, struct goblin_request *reques
     return GOBLIN_OK;
 }
 
-int gb_native_submit_pinned(struct goblin_reader *reader, struct goblin_request *request,
-                            const struct goblin_pin *pin)
+int goblin_submit_pinned(struct goblin_reader *reader, struct goblin_request *request,
+                         const struct goblin_pin *pin)
 {
     int rc = check_request(reader, request);
     if (rc < 0) {
@@ -538,7 +537,7 @@ static int check_blocking(struct goblin_reader *reader, const struct goblin_requ
     return rc;
 }
 
-int gb_native_get(struct goblin_reader *reader, struct goblin_request *request)
+int goblin_get(struct goblin_reader *reader, struct goblin_request *request)
 {
     int rc = check_blocking(reader, request);
     if (rc < 0) {
@@ -612,9 +611,8 @@ static int load_chunk(void *arg, const struct goblin_chunk *chunk)
     return GOBLIN_CHUNK_DONE;
 }
 
-int gb_native_load(struct goblin_reader *reader, struct goblin_slice key,
-                   struct goblin_buffer *buffer, struct goblin_info *info,
-                   struct goblin_buffer *meta)
+int goblin_load(struct goblin_reader *reader, struct goblin_slice key, struct goblin_buffer *buffer,
+                struct goblin_info *info, struct goblin_buffer *meta)
 {
     if (buffer == NULL) {
         return -EINVAL;

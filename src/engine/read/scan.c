@@ -204,7 +204,7 @@ static int visit_batch(struct info_scan *info_scan, goblin_iterate_fn visit, voi
         }
         struct goblin_slice key = gb_keybatch_key(&info_scan->batch, i);
         struct goblin_info info;
-        if (gb_native_stat(store, key, &info) != GOBLIN_OK) {
+        if (goblin_stat(store, key, &info) != GOBLIN_OK) {
             gb_scan_count_skipped(&info_scan->scan);
             continue;
         }
@@ -217,8 +217,8 @@ static int visit_batch(struct info_scan *info_scan, goblin_iterate_fn visit, voi
     return 0;
 }
 
-int gb_native_scan(struct goblin *store, const struct goblin_range *range, goblin_iterate_fn visit,
-                   void *arg)
+int goblin_scan(struct goblin *store, const struct goblin_range *range, goblin_iterate_fn visit,
+                void *arg)
 {
     if (gb_store_is_inherited(store)) {
         return GOBLIN_EFORKED;

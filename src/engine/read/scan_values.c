@@ -465,8 +465,8 @@ static int deliver_all(struct gb_value_scan *scan)
 
 /* ---- the public call ------------------------------------------------------------------------ */
 
-int gb_native_scan_values(struct goblin_reader *reader, const struct goblin_range *range,
-                          unsigned flags, goblin_scan_fn visit, void *arg)
+int goblin_scan_values(struct goblin_reader *reader, const struct goblin_range *range,
+                       unsigned flags, goblin_scan_fn visit, void *arg)
 {
     if (gb_store_is_inherited(reader->store)) {
         return GOBLIN_EFORKED;

@@ -60,8 +60,8 @@ static bool may_be_lost(struct goblin *store, const struct gb_discard *discard)
     struct goblin_info info;
     return store->options.mode != GOBLIN_MODE_CACHE && record->type == GB_RECORD_PUT &&
            discard->verified && !discard->torn &&
-           gb_native_stat(store, (struct goblin_slice){discard->entry.key, record->key_len},
-                          &info) == GOBLIN_MISS;
+           goblin_stat(store, (struct goblin_slice){discard->entry.key, record->key_len}, &info) ==
+               GOBLIN_MISS;
 }
 
 void gb_discards_report(struct goblin *store, const struct gb_discards *list)

@@ -452,7 +452,7 @@ static int write_tombstones(struct goblin *store, const struct bytes *keys)
         memcpy(&len, keys->data + at, sizeof(len));
         at += sizeof(len);
         GB_DEV_ASSERT(len <= keys->len - at);
-        rc = gb_native_delete(store, (struct goblin_slice){keys->data + at, len}, &buffered);
+        rc = goblin_delete(store, (struct goblin_slice){keys->data + at, len}, &buffered);
         at += len;
     }
     if (rc < 0) {

@@ -315,7 +315,7 @@ static int warm_with_get(struct warming *warming, const struct warm_candidate *c
         .on_done = on_done,
         .arg = get,
     };
-    rc = gb_native_submit(warming->reader, &get->request);
+    rc = goblin_submit(warming->reader, &get->request);
     if (rc < 0) {
         on_done(get, rc, NULL);
     }

@@ -151,7 +151,7 @@ static int close_store(struct goblin **store, int rc)
 void gb_resize_count_losses(struct goblin_resize_result *result, struct goblin *store)
 {
     struct goblin_stats stats;
-    gb_native_stats(store, &stats);
+    goblin_stats(store, &stats);
     /* A caller that opens a store as `degraded` or without a drive has accepted that loss. */
     bool accepted = store->options.degraded;
     for (unsigned i = 0; i < store->drive_count; i++) {
@@ -359,7 +359,7 @@ static int rebuild_index(struct resize_job *job, bool resumes)
     /* Objects are missing if a cache evicted their segments. A resumed copy has repeated some
      * objects, so it cannot count them. */
     struct goblin_stats stats;
-    gb_native_stats(copy->to, &stats);
+    goblin_stats(copy->to, &stats);
     uint64_t found = stats.objects + stats.left_expired + stats.left_ram;
     uint64_t missing = resumes ? 0 : copy->shed_objects - gb_min(found, copy->shed_objects);
     if (missing > 0 && copy->to->options.mode != GOBLIN_MODE_CACHE) {

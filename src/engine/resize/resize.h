@@ -18,14 +18,12 @@
 
 /* ---- resize_native.c, resize.c ------------------------------------------------------------- */
 
-/* Implements goblin_resize. */
-int gb_native_resize(const struct goblin_resize_options *options, struct goblin_error *error);
 /* Finishes or undoes an interrupted resize. Call it before opening a store. Returns GOBLIN_OK or an
  * error; -EINPROGRESS if there is such a resize and `options` are read-only. */
 int gb_resize_recover(const struct goblin_options *options, struct goblin_error *error);
 
-/* Like the two functions above, but on the given disk and with absolute paths. `threads` starts the
- * background threads of the new store. */
+/* Like goblin_resize and gb_resize_recover, but on the given disk and with absolute paths.
+ * `threads` starts the background threads of the new store. */
 int gb_resize_on(struct gb_io *io, const struct goblin_resize_options *options, bool threads,
                  struct goblin_error *error);
 int gb_resize_recover_on(struct gb_io *io, const struct goblin_resize_options *options,

@@ -52,8 +52,8 @@ static int on_chunk(void *arg, const struct goblin_chunk *chunk)
     int rc = 0;
     if (copying->writer == NULL) {
         const struct goblin_put_options options = put_options_for(chunk->info, chunk->meta.data);
-        rc = gb_native_writer_begin(&copying->writer, copying->copy->to, copying->key,
-                                    chunk->info->size, &options);
+        rc = goblin_writer_begin(&copying->writer, copying->copy->to, copying->key,
+                                 chunk->info->size, &options);
     }
     if (rc >= 0) {
         rc = goblin_writer_write(copying->writer, chunk->data, chunk->len);
@@ -71,7 +71,7 @@ static int copy_large(struct copying *copying)
                                      .flags = GOBLIN_GET_META | GOBLIN_GET_QUIET,
                                      .on_chunk = on_chunk,
                                      .arg = copying};
-    int rc = gb_native_get(copying->reader, &request);
+    int rc = goblin_get(copying->reader, &request);
     if (rc == GOBLIN_OK && copying->write_error == 0) {
         copying->write_error = goblin_writer_commit(copying->writer, NULL);
     } else {
@@ -80,7 +80,7 @@ static int copy_large(struct copying *copying)
     copying->writer = NULL;
     /* A miss means that the object has expired meanwhile or, if it still exists, is damaged. */
     struct goblin_info info;
-    bool has_expired = gb_native_stat(copying->copy->from, copying->key, &info) == GOBLIN_MISS;
+    bool has_expired = goblin_stat(copying->copy->from, copying->key, &info) == GOBLIN_MISS;
     if (rc != GOBLIN_MISS) {
         return rc;
     }
@@ -96,8 +96,7 @@ static int copy_small(struct copying *copying, const struct goblin_info *info, u
     if (rc == 0) {
         const struct goblin_put_options options = put_options_for(info, copying->buffer);
         const struct goblin_slice value = {copying->buffer + info->meta_len, info->size};
-        copying->write_error =
-            gb_native_put(copying->copy->to, copying->key, value, &options, NULL);
+        copying->write_error = goblin_put(copying->copy->to, copying->key, value, &options, NULL);
     }
     return rc;
 }
@@ -109,7 +108,7 @@ static int copy_as_damaged(struct copying *copying, const struct goblin_info *in
     const struct goblin_put_options options = put_options_for(info, copying->buffer);
     struct goblin_writer *writer = NULL;
     memset(copying->buffer, 0, SMALL_BYTES);
-    int rc = gb_native_writer_begin(&writer, copying->copy->to, copying->key, info->size, &options);
+    int rc = goblin_writer_begin(&writer, copying->copy->to, copying->key, info->size, &options);
     if (rc >= 0) {
         rc = goblin_writer_mark_damaged(writer);
     }
@@ -197,10 +196,10 @@ static void drop_parts(const struct copying *copying, const struct goblin_info *
 static int delete_copy(struct goblin *to, struct goblin_slice key)
 {
     struct goblin_info info;
-    if (gb_native_stat(to, key, &info) != GOBLIN_OK) {
+    if (goblin_stat(to, key, &info) != GOBLIN_OK) {
         return 0;
     }
-    const int rc = gb_native_delete(to, key, NULL);
+    const int rc = goblin_delete(to, key, NULL);
     return rc < 0 ? rc : 0;
 }
 
@@ -260,7 +259,7 @@ static int copy_object(struct copying *copying, struct goblin_slice key)
     struct goblin_info info;
     int rc = 0;
     copying->key = key;
-    const bool is_current = gb_native_stat(from, key, &info) == GOBLIN_OK &&
+    const bool is_current = goblin_stat(from, key, &info) == GOBLIN_OK &&
                             !gb_store_expired(from, gb_resize_owner_expiry(from, key, &info));
     if (!is_current) {
         gb_item_describe(item, &info);
@@ -450,7 +449,7 @@ int gb_resize_copy(struct gb_copy_job *copy)
     int rc = -ENOMEM;
     if (copying != NULL && order != NULL) {
         copying->copy = copy;
-        rc = gb_native_reader_create(&copying->reader, copy->from, &options);
+        rc = goblin_reader_create(&copying->reader, copy->from, &options);
         if (rc >= 0) {
             rc = copy_in_order(copying, order);
         }

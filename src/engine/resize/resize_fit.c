@@ -216,10 +216,10 @@ static enum parts_location find_parts(const struct gb_copy_job *copy, const stru
         unsigned char buffer[GB_PARTS_KEY_BYTES];
         const struct goblin_slice key =
             gb_parts_key(gb_item_key_slice(owner), (unsigned)__builtin_ctz(slots), buffer);
-        if (gb_native_stat(copy->to, key, &info) == GOBLIN_OK) {
+        if (goblin_stat(copy->to, key, &info) == GOBLIN_OK) {
             continue;
         }
-        if (gb_native_stat(copy->from, key, &info) != GOBLIN_OK) {
+        if (goblin_stat(copy->from, key, &info) != GOBLIN_OK) {
             return PARTS_INCOMPLETE;
         }
         found = PARTS_TO_COPY;

@@ -268,7 +268,7 @@ static int compare_with_options(const struct inspect_context *context)
     gb_config_resolve(&resolved);
     target->segment_bytes = resolved.segment_bytes;
     target->lanes = resolved.lanes;
-    int rc = gb_native_options_check(target, context->error);
+    int rc = goblin_options_check(target, context->error);
     if (rc >= 0) {
         rc = check_new_drives(context);
     }

@@ -120,7 +120,7 @@ void gb_resize_share_memory(const struct gb_copy_job *copy)
     /* The old store takes no more blocks, so the rest of its last huge page can go too. */
     atomic_store(&copy->from->arena.allowed, atomic_load(&copy->from->arena.used));
     gb_arena_trim(&copy->from->arena, 0);
-    gb_native_stats(copy->from, &old);
+    goblin_stats(copy->from, &old);
     uint64_t bytes = old.memory_used_bytes + BUFFER_BYTES;
     uint64_t key_bytes = gb_catalog_key_bytes(copy->from) + gb_catalog_key_bytes(to);
     uint64_t left = gb_budget_remaining_after(to, -(int64_t)(bytes + working_bytes(to)));

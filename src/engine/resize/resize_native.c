@@ -27,7 +27,7 @@ static bool is_interrupted(struct gb_io *io, const char *const *dirs, size_t cou
 int gb_resize_recover(const struct goblin_options *options, struct goblin_error *error)
 {
     struct gb_io *io = NULL;
-    if (gb_native_options_check(options, NULL) < 0 || gb_io_sync_create(&io) < 0) {
+    if (goblin_options_check(options, NULL) < 0 || gb_io_sync_create(&io) < 0) {
         return GOBLIN_OK; /* the open will report the error */
     }
     bool interrupted = is_interrupted(io, options->dirs, options->dir_count);
@@ -96,8 +96,11 @@ static int resize_if_needed(const struct goblin_resize_options *options, struct 
     return rc;
 }
 
-int gb_native_resize(const struct goblin_resize_options *options, struct goblin_error *error)
+int goblin_resize(const struct goblin_resize_options *options, struct goblin_error *error)
 {
+    if (options == NULL || options->store == NULL) {
+        return goblin_options_check(NULL, error);
+    }
     char *paths[2][GB_DRIVES_MAX] = {{NULL}};
     struct goblin_options store = *options->store;
     struct goblin_resize_options resolved = *options;
@@ -107,7 +110,7 @@ int gb_native_resize(const struct goblin_resize_options *options, struct goblin_
     if (options->result != NULL) {
         *options->result = (struct goblin_resize_result){.dropped = 0};
     }
-    int rc = gb_native_options_check(&store, error);
+    int rc = goblin_options_check(&store, error);
     if (rc >= 0 && options->from_dirs != NULL) {
         rc = gb_config_check_dirs("from_dirs", options->from_dirs, from_count, error);
     }

@@ -26,7 +26,7 @@ static bool is_whole(struct goblin *store, struct goblin_slice key, const struct
         unsigned char buffer[GB_PARTS_KEY_BYTES];
         const unsigned slot = (unsigned)__builtin_ctz(slots);
         struct goblin_info part;
-        if (gb_native_stat(store, gb_parts_key(key, slot, buffer), &part) != GOBLIN_OK) {
+        if (goblin_stat(store, gb_parts_key(key, slot, buffer), &part) != GOBLIN_OK) {
             return false;
         }
         flags = gb_parts_add(flags, slot, part.flags);
@@ -43,7 +43,7 @@ static int remove_if_incomplete(void *arg, struct goblin_slice key, const struct
         return 0;
     }
     copy->result->dropped++;
-    const int rc = gb_native_delete(copy->to, key, NULL);
+    const int rc = goblin_delete(copy->to, key, NULL);
     return rc < 0 ? rc : 0;
 }
 
@@ -53,10 +53,10 @@ static int remove_if_ownerless(void *arg, struct goblin_slice key, const struct 
     unsigned char buffer[GB_PARTS_KEY_BYTES];
     struct goblin_info owner;
     if (!gb_parts_is_part(key, info->marks, info->flags) ||
-        gb_native_stat(copy->to, gb_parts_owner(key, buffer), &owner) != GOBLIN_MISS) {
+        goblin_stat(copy->to, gb_parts_owner(key, buffer), &owner) != GOBLIN_MISS) {
         return 0;
     }
-    const int rc = gb_native_delete(copy->to, key, NULL);
+    const int rc = goblin_delete(copy->to, key, NULL);
     return rc < 0 ? rc : 0;
 }
 

@@ -50,7 +50,7 @@ static bool has_owner(struct goblin *store, struct goblin_slice part)
 {
     unsigned char buffer[GB_PARTS_KEY_BYTES];
     struct goblin_info info;
-    return gb_native_stat(store, gb_parts_owner(part, buffer), &info) == GOBLIN_OK;
+    return goblin_stat(store, gb_parts_owner(part, buffer), &info) == GOBLIN_OK;
 }
 
 /* Returns whether the key has a collection that is too large to be in RAM only. It need not have
@@ -58,7 +58,7 @@ static bool has_owner(struct goblin *store, struct goblin_slice part)
 static bool has_large_collection(struct goblin *store, struct goblin_slice key)
 {
     struct goblin_info info;
-    return gb_native_stat(store, key, &info) == GOBLIN_OK && (info.marks & GB_PARTS_MARKS) != 0 &&
+    return goblin_stat(store, key, &info) == GOBLIN_OK && (info.marks & GB_PARTS_MARKS) != 0 &&
            info.size > store->admission.ram_max;
 }
 

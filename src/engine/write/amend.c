@@ -334,8 +334,8 @@ static int execute_change(struct goblin *store, struct goblin_slice key,
     return rc < 0 ? rc : result;
 }
 
-int gb_native_delete(struct goblin *store, struct goblin_slice key,
-                     const struct goblin_put_options *options)
+int goblin_delete(struct goblin *store, struct goblin_slice key,
+                  const struct goblin_put_options *options)
 {
     options = options != NULL ? options : &no_options;
     const struct goblin_put_options plain = gb_delete_options(*options);
@@ -382,8 +382,8 @@ static int result_without_space(struct goblin *store, struct goblin_slice key,
     return result == GOBLIN_OK ? -ENOSPC : result;
 }
 
-int gb_native_amend(struct goblin *store, struct goblin_slice key,
-                    const struct goblin_amendment *amendment, struct goblin_info *before)
+int goblin_amend(struct goblin *store, struct goblin_slice key,
+                 const struct goblin_amendment *amendment, struct goblin_info *before)
 {
     const unsigned known =
         GOBLIN_AMEND_EXPIRES | GOBLIN_AMEND_FLAGS | GOBLIN_AMEND_VERSION | GOBLIN_AMEND_ACCESS;
@@ -445,5 +445,5 @@ int goblin_touch(struct goblin *store, struct goblin_slice key, int64_t expires_
     const struct goblin_amendment amendment = {.what = GOBLIN_AMEND_EXPIRES | GOBLIN_AMEND_ACCESS,
                                                .expires_ms = expires_ms,
                                                .durability = durability};
-    return gb_native_amend(store, key, &amendment, NULL);
+    return goblin_amend(store, key, &amendment, NULL);
 }

@@ -780,14 +780,14 @@ static int commit_changes(struct goblin *store, struct goblin_change *changes, s
     return rc;
 }
 
-int gb_native_batch_commit(struct goblin *store, struct goblin_change *changes, size_t count,
-                           enum goblin_durability durability, size_t *which)
+int goblin_batch_commit(struct goblin *store, struct goblin_change *changes, size_t count,
+                        enum goblin_durability durability, size_t *which)
 {
     return commit_changes(store, changes, count, durability, which, false);
 }
 
-int gb_native_batch_try_commit(struct goblin *store, struct goblin_change *changes, size_t count,
-                               size_t *which)
+int goblin_batch_try_commit(struct goblin *store, struct goblin_change *changes, size_t count,
+                            size_t *which)
 {
     return commit_changes(store, changes, count, GOBLIN_DURABILITY_NONE, which, true);
 }

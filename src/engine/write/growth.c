@@ -24,7 +24,7 @@ static uint64_t size_of_parts(struct goblin *store, struct goblin_slice owner, u
         unsigned char buffer[GB_PARTS_KEY_BYTES];
         const struct goblin_slice key = gb_parts_key(owner, (unsigned)__builtin_ctz(slots), buffer);
         struct goblin_info part;
-        bytes += gb_native_stat(store, key, &part) == GOBLIN_OK ? part.size : 0;
+        bytes += goblin_stat(store, key, &part) == GOBLIN_OK ? part.size : 0;
     }
     return bytes;
 }

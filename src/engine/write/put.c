@@ -490,8 +490,8 @@ static int put_inline(struct goblin *store, struct gb_publication *publication, 
     return rc < 0 ? rc : result;
 }
 
-int gb_native_put(struct goblin *store, struct goblin_slice key, struct goblin_slice value,
-                  const struct goblin_put_options *options, uint64_t *version)
+int goblin_put(struct goblin *store, struct goblin_slice key, struct goblin_slice value,
+               const struct goblin_put_options *options, uint64_t *version)
 {
     options = options != NULL ? options : &no_options;
     int rc = gb_check_put(store, key, value.len, options);
@@ -546,7 +546,7 @@ int gb_native_put(struct goblin *store, struct goblin_slice key, struct goblin_s
 
 /* ---- stat ---------------------------------------------------------------------------------- */
 
-int gb_native_stat(struct goblin *store, struct goblin_slice key, struct goblin_info *info)
+int goblin_stat(struct goblin *store, struct goblin_slice key, struct goblin_info *info)
 {
     if (gb_store_is_inherited(store)) {
         return GOBLIN_EFORKED;
@@ -558,6 +558,8 @@ int gb_native_stat(struct goblin *store, struct goblin_slice key, struct goblin_
     uint64_t hash = gb_index_hash(store->index, key.data, key.len);
     int64_t now = gb_store_expiry_now_ms(store);
     int result = GOBLIN_MISS;
+    struct goblin_info unwanted;
+    info = info != NULL ? info : &unwanted;
     gb_rcu_read_lock();
     struct gb_glimpse lookup;
     struct gb_unpacked unpacked;

@@ -152,9 +152,8 @@ static void give_to_caller(struct goblin_writer *writer)
     atomic_fetch_add(&writer->store->writer_count, 1);
 }
 
-int gb_native_writer_begin(struct goblin_writer **out, struct goblin *store,
-                           struct goblin_slice key, uint64_t size,
-                           const struct goblin_put_options *options)
+int goblin_writer_begin(struct goblin_writer **out, struct goblin *store, struct goblin_slice key,
+                        uint64_t size, const struct goblin_put_options *options)
 {
     static const struct goblin_put_options none;
     options = options != NULL ? options : &none;

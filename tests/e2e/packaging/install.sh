@@ -45,7 +45,7 @@ if have systemd-analyze 'the unit file'; then
     }
 fi
 
-grep -hoE '\bgoblin_[a-z0-9_]+(\(|_v[0-9]+)' "$work"/usr/include/goblin/*.h | tr -d '(' | sort -u >"$work/named"
+grep -hoE '\bgoblin_[a-z0-9_]+\(' "$work"/usr/include/goblin/*.h | tr -d '(' | sort -u >"$work/named"
 nm -D --defined-only --format=posix "$lib/libgoblin.so" | awk '$2 == "T" { print $1 }' |
     sed 's/@.*//' | sort -u >"$work/shown"
 if ! diff "$work/named" "$work/shown" >"$work/diff"; then
@@ -114,7 +114,7 @@ done
 # libgoblin-client shows what its header declares, and the example builds. With no cluster to talk
 # to, it is only run far enough to refuse an address; cluster_client.sh runs the rest.
 grep -oE '\bgoblin_client_[a-z_]+\(' "$work/usr/include/goblin-client.h" | tr -d '(' |
-    grep -vxE 'goblin_client_(open|submit|execute|read_range|renew|watch_prefix)' | sort -u >"$work/named"
+    sort -u >"$work/named"
 nm -D --defined-only --format=posix "$lib/libgoblin-client.so" | awk '$2 != "A" { print $1 }' |
     sed 's/@.*//' | sort -u | diff "$work/named" -
 read -ra client <<<"$(pkg-config --cflags --libs goblin-client)"

@@ -1,11 +1,13 @@
-/* Callers built for other releases: their structs are shorter or longer than the library's. */
+/* Bindings that were written for other releases: their structs are shorter or longer than the library's. */
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
 
+#include <goblin/backup.h>
 #include <goblin/batch.h>
 #include <goblin/check.h>
 #include <goblin/eviction.h>
+#include <goblin/resize.h>
 #include <goblin/scan.h>
 
 #include "lib/fixture.h"
@@ -197,6 +199,65 @@ static void evictions__follow_the_callers_size_of_an_info(void **state)
     assert_int_equal(last.cause, GOBLIN_EVICTION_DISK);
 }
 
+struct stream {
+    unsigned char bytes[4096];
+    size_t written;
+    size_t read;
+};
+
+static int write_stream(void *arg, const void *data, size_t len)
+{
+    struct stream *stream = arg;
+    assert_true(len <= sizeof(stream->bytes) - stream->written);
+    memcpy(stream->bytes + stream->written, data, len);
+    stream->written += len;
+    return 0;
+}
+
+static int read_stream(void *arg, void *buffer, size_t len, size_t *got)
+{
+    struct stream *stream = arg;
+    *got = (size_t)gb_min(len, stream->written - stream->read);
+    memcpy(buffer, stream->bytes + stream->read, *got);
+    stream->read += *got;
+    return 0;
+}
+
+static void backup_restore_and_resize__keep_to_the_callers_sizes(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    gb_fixture_open(fixture);
+    assert_int_equal(goblin_put(fixture->store, KEY, VALUE, NULL, NULL), GOBLIN_OK);
+    struct stream stream = {};
+    const struct goblin_backup_options backup = {.write = write_stream, .arg = &stream};
+    const struct goblin_restore_options restore = {
+        .read = read_stream, .arg = &stream, .overwrite = true};
+    struct goblin_backup_result results[2];
+    const size_t size = offsetof(struct goblin_backup_result, bytes);
+    memset(results, CANARY, sizeof(results));
+    assert_int_equal(
+        goblin_backup_sized(fixture->store, &backup, &results[0], NULL, sizeof(backup), size),
+        GOBLIN_OK);
+    assert_int_equal(
+        goblin_restore_sized(fixture->store, &restore, &results[1], NULL, sizeof(restore), size),
+        GOBLIN_OK);
+    for (size_t i = 0; i < 2; i++) {
+        assert_int_equal(results[i].objects, 1);
+        expect_canaries(&results[i], size, sizeof(results[i]));
+    }
+    gb_fixture_close(fixture);
+
+    fixture->options.size_bytes *= 2;
+    struct goblin_resize_result unseen;
+    memset(&unseen, CANARY, sizeof(unseen));
+    const struct goblin_resize_options resize = {.store = &fixture->options, .result = &unseen};
+    assert_int_equal(goblin_resize_sized(&resize, NULL,
+                                         offsetof(struct goblin_resize_options, result),
+                                         sizeof(fixture->options)),
+                     GOBLIN_OK);
+    expect_canaries(&unseen, 0, sizeof(unseen));
+}
+
 #define ON_A_STORE(test)                                                                           \
     cmocka_unit_test_setup_teardown(test, gb_fixture_setup_sync, gb_fixture_teardown)
 
@@ -205,6 +266,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(version__is_that_of_the_headers),
         ON_A_STORE(shorter_outputs__are_not_overrun),
+        ON_A_STORE(backup_restore_and_resize__keep_to_the_callers_sizes),
         ON_A_STORE(shorter_inputs__count_as_zero_behind_their_end),
         ON_A_STORE(longer_structs__work_unless_an_unknown_field_is_set),
         ON_A_STORE(arrays__are_walked_by_the_callers_size),

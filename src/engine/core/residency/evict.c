@@ -19,7 +19,7 @@
 #include "engine/core/memory/budget.h"
 #include "engine/core/store.h"
 
-/* The largest struct goblin_info that an application of another release may have, in bytes. */
+/* The largest struct goblin_info that a binding for another release may have, in bytes. */
 #define INFO_SIZE_MAX 1024u
 
 void gb_evict_init(struct gb_evictions *evictions)
@@ -51,7 +51,12 @@ void goblin_watch_evictions_sized(struct goblin *store, goblin_evicted_fn evicte
     (void)pthread_mutex_unlock(&evictions->lock);
 }
 
-/* Calls the callback of an application that was built for another release. struct goblin_eviction
+void goblin_watch_evictions(struct goblin *store, goblin_evicted_fn evicted, void *arg)
+{
+    goblin_watch_evictions_sized(store, evicted, arg, sizeof(struct goblin_info));
+}
+
+/* Calls the callback of a binding that was written for another release. struct goblin_eviction
  * embeds a struct goblin_info, whose size may differ, so the fields after it are moved. */
 static void call_resized(const struct gb_evictions *evictions, const struct goblin_eviction *native)
 {

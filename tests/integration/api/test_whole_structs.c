@@ -1,8 +1,10 @@
-/* With GOBLIN_NO_INLINE, every field that the headers declare takes effect. */
-#define GOBLIN_NO_INLINE
-
+/* The plain calls take the structs as the headers declare them: every field takes effect. */
+#include <errno.h>
 #include <string.h>
 
+#include <goblin/backup.h>
+#include <goblin/capacity.h>
+#include <goblin/check.h>
 #include <goblin/resize.h>
 
 #include "lib/fixture.h"
@@ -50,6 +52,23 @@ static void resize__uses_its_newest_fields(void **state)
     assert_int_equal(result.dropped, 0);
 }
 
+static void null_structs__count_as_all_zero(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    struct goblin_check_result found;
+    uint64_t objects = 0;
+    assert_int_equal(goblin_options_check(NULL, NULL), GOBLIN_EOPTION);
+    assert_int_equal(goblin_open(&fixture->store, NULL, NULL), GOBLIN_EOPTION);
+    assert_int_equal(goblin_resize(NULL, NULL), GOBLIN_EOPTION);
+    assert_int_equal(goblin_resize(&(struct goblin_resize_options){}, NULL), GOBLIN_EOPTION);
+    assert_int_equal(goblin_check(NULL, &found, NULL), GOBLIN_EOPTION);
+    assert_int_equal(goblin_check(&(struct goblin_check_options){}, &found, NULL), GOBLIN_EOPTION);
+    gb_fixture_open(fixture);
+    assert_int_equal(goblin_capacity(fixture->store, NULL, &objects), GOBLIN_EKEY);
+    assert_int_equal(goblin_backup(fixture->store, NULL, NULL, NULL), -EINVAL);
+    assert_int_equal(goblin_restore(fixture->store, NULL, NULL, NULL), -EINVAL);
+}
+
 #define ON_FILES(test)                                                                             \
     cmocka_unit_test_setup_teardown(test, gb_fixture_setup_sync, gb_fixture_teardown)
 
@@ -59,6 +78,7 @@ int main(void)
         ON_FILES(options__are_cleared_and_checked_to_the_last_field),
         ON_FILES(stats__are_filled_to_the_last_field),
         ON_FILES(resize__uses_its_newest_fields),
+        ON_FILES(null_structs__count_as_all_zero),
     };
-    return gb_fixture_run("no_inline", tests);
+    return gb_fixture_run("whole_structs", tests);
 }
