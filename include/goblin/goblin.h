@@ -11,8 +11,9 @@
  *   <goblin/hit_ratio.h> why gets miss             <goblin/groups.h>    counts by key space
  *   <goblin/capacity.h>  how many objects fit
  *
- * Visibility. A value is visible to every thread when the call that stores it returns. Its
- * durability decides how soon it is safe on disk.
+ * Visibility. A value is visible to every thread when the call that stores it returns. From
+ * then on it also survives a kill of the process. Its durability decides how soon it is safe from a
+ * power loss.
  *
  * Processes. A store is open either once for writing or any number of times with `read_only`. Any
  * other open, also in the same process, waits a second, in case the first process was killed and is
@@ -35,14 +36,14 @@
  * -EAGAIN, and changes nothing, if it would have to wait for:
  * - the device, a free write block, a free segment, or RAM that others must release;
  * - a thread that is waiting for one of these, or its turn during garbage collection;
- * - a step that needs the device at once: a new segment whose file is not ready, the first write
- *   after a pause, a put larger than a write block, or, on the synchronous I/O path, any full write
+ * - a step that needs the device at once: a new segment, the first write after a pause, a large
+ *   value (see the option `lose_writes_on_kill`), or, on the synchronous I/O path, any full write
  *   block.
  *
  * After -EAGAIN, repeat the call without `nowait` on another thread. Retrying with `nowait` may
  * never succeed. `nowait` requires GOBLIN_DURABILITY_NONE; any other durability, given or the
- * store's default, is -EINVAL. In a cache or with `kill_safe`, such a call can still wait for a
- * frozen file system, unless `defer_listing` is set.
+ * store's default, is -EINVAL. Such a call can still wait for a frozen file system,
+ * unless `defer_listing` is set.
  *
  * Unless a call says otherwise:
  *   Returns: GOBLIN_OK, or a negative error (<goblin/error.h>).
@@ -119,16 +120,16 @@ struct goblin_slice goblin_string(const char *text);
 GOBLIN_NODISCARD int goblin_open(struct goblin **out, const struct goblin_options *options,
                                  struct goblin_error *error);
 
-/* Like goblin_open for one directory, with `kill_safe`, and with `create` unless `size_bytes` is 0.
+/* Like goblin_open for one directory, with `create` unless `size_bytes` is 0.
  * It takes no struct, which suits bindings. */
 GOBLIN_NODISCARD int goblin_open_directory(struct goblin **out, const char *dir,
                                            uint64_t size_bytes, uint64_t memory_bytes,
                                            enum goblin_mode mode, struct goblin_error *error);
 
 /* Writes everything that is buffered, writes a checkpoint, and frees the store, which may be NULL.
- * No other thread may be in a call on the store. A program that ends by exit() or a return from
- * main without this call loses no write either, but its next open takes longer. _exit(), daemon()
- * and an exit() in a signal handler are like a kill: see the option `kill_safe`.
+ * No other thread may be in a call on the store. A program that ends without this call, however
+ * it ends, loses no write either, unless it has set `lose_writes_on_kill`. Its next open takes
+ * longer.
  * Returns: GOBLIN_OK, or the first error. The store is freed either way, except with -EBUSY.
  * Errors:  -EBUSY if a reader or a writer remains. The store is then synced, and stays open. */
 int goblin_close(struct goblin *store);
@@ -281,9 +282,10 @@ GOBLIN_NODISCARD int goblin_sync(struct goblin *store);
 /* The same for GOBLIN_DURABILITY_WRITTEN. */
 GOBLIN_NODISCARD int goblin_flush(struct goblin *store);
 
-/* With the option `defer_listing`, records the `nowait` changes that returned before this call in
- * the list of buffered changes, or with `kill_safe` saves them. Until then a kill can bring back
- * their keys' older values, so acknowledge them only afterwards. With `nowait` it records nothing.
+/* With the option `defer_listing`, protects the `nowait` changes that returned before this call
+ * from the end of the process. Until then their keys' older values can come back, so acknowledge
+ * them only afterwards. With `lose_writes_on_kill` it records only their keys, and only in a cache
+ * or with `never_stale`. With `nowait` it records nothing.
  * Blocks:  only while the file system is frozen, or after a failed write.
  * Errors:  -EAGAIN with `nowait`, if there are changes to record;
  *          an error of the device if a change could be neither recorded nor written. A

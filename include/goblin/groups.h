@@ -24,7 +24,8 @@ uint64_t goblin_group_count(const struct goblin *store, unsigned group, uint64_t
 
 /* Returns how many keys of group 0 start with the prefix and a byte from 16 to 236. A server gives
  * such keys to the hidden *parts* of large Redis collections. A clear deletes them with the group
- * of their collection instead. Blocks:  never. */
+ * of their collection instead.
+ * Blocks:  never. */
 uint64_t goblin_group_count_parts(const struct goblin *store);
 
 /* Durably deletes every object of a group in one step: a crash leaves all of them or none. A

@@ -34,8 +34,8 @@ enum goblin_residency {
 
 enum goblin_durability {
     GOBLIN_DURABILITY_DEFAULT = 0, /* in a write: the store's default; in the options: NONE */
-    GOBLIN_DURABILITY_NONE = 1,    /* written when a block fills, or after flush_ms */
-    GOBLIN_DURABILITY_WRITTEN = 2, /* the device write has completed: survives a process crash */
+    GOBLIN_DURABILITY_NONE = 1,    /* copied to the page cache: survives a process crash */
+    GOBLIN_DURABILITY_WRITTEN = 2, /* the device write has completed */
     GOBLIN_DURABILITY_SYNCED = 3,  /* fdatasync has returned: survives a power loss */
 };
 
@@ -141,9 +141,7 @@ struct goblin_options {
     uint32_t write_block_bytes;        /* of one device write: a power of two from 64 KiB to 8 MiB;
                                           0: 2 MiB, or less with little memory */
     /* A write with GOBLIN_DURABILITY_NONE is submitted to the device within this many milliseconds.
-     * Without `kill_safe`, a process crash loses younger writes, and those that the device had not
-     * completed. A cache then misses those keys instead of serving their older values. This gives
-     * no guarantee against power loss. 0: 1000. */
+     * This gives no guarantee against power loss. 0: 1000. */
     uint32_t flush_ms;
     /* Seconds between checkpoints; 0: 300; UINT32_MAX: only at close. A checkpoint is skipped until
      * the log has grown by ten times the checkpoint's size. With 300, a store that evicts writes up
@@ -171,11 +169,10 @@ struct goblin_options {
     /* Set by a tool that is not the store's usual program. With less memory than the store last
      * had, a cache then returns -ENOMEM instead of evicting, and the recorded amount is kept. */
     bool maintenance;
-    /* Lets a cache install a SIGBUS handler, which stays for the life of the process and passes on
-     * signals that are not its own. The list of buffered changes is then memory-mapped on any file
-     * system. Otherwise it is mapped only on tmpfs and on ext4 with its default journaling and
-     * allocation, and elsewhere each such change costs a write. The same holds for the copy for
-     * `kill_safe`. */
+    /* Lets the store install a SIGBUS handler, which stays for the life of the process and passes
+     * on signals that are not its own. The files that protect buffered changes from a kill are then
+     * memory-mapped on any file system. Otherwise they are mapped only on tmpfs and on ext4 with
+     * its default journaling and allocation, and elsewhere each change costs system calls. */
     bool catch_sigbus;
     uint8_t reserved[4];
     /* A cache that was down for longer than this, or for an unknown time, opens empty. Opens with
@@ -183,12 +180,12 @@ struct goblin_options {
      * downtime. 0: no limit; negative: it always opens empty. */
     int64_t max_downtime_ms;
 
-    /* Store mode treats a kill as a cache does: a key whose buffered change was lost is a miss, and
-     * does not show its older value. */
+    /* With `lose_writes_on_kill`, store mode treats a kill as a cache does: a key whose buffered
+     * change was lost is a miss, and does not show its older value. */
     bool never_stale;
-    /* Changes with `nowait` leave the list of buffered changes, or the copy for `kill_safe`, to
-     * goblin_list_changes, because writing either waits while the file system is frozen. Before
-     * Linux 6.7 they are then not memory-mapped, or that wait would stop all threads. */
+    /* Changes with `nowait` are protected from the end of the process only by goblin_list_changes,
+     * because the protection waits while the file system is frozen. Before Linux 6.7 its files are
+     * then not memory-mapped, or that wait would stop all threads. */
     bool defer_listing;
     /* When `clock` is stepped while the store is open, every expiry moves with it, so that objects
      * keep the time that they had left. Later opens see the moved expiries too. A clock that an
@@ -206,19 +203,25 @@ struct goblin_options {
     /* The size of the large values that the program puts most often. If write_block_bytes is 0, the
      * lanes get blocks in which such a value is one record, as long as those take at most a tenth
      * of the memory and a segment holds 16 such values. Such a put then allows `nowait`, unless
-     * `kill_safe` makes it wait for the device. 0: none. */
+     * it is too large to be copied (see `lose_writes_on_kill`). 0: none. */
     uint32_t record_bytes;
 
-    /* Changes with GOBLIN_DURABILITY_NONE survive the death of the process, though not a power
-     * loss. Each is copied to a file in the page cache, which takes as much memory as the write
-     * blocks. To keep that copy small, a large value waits for the device instead: from 1 MiB with
-     * two lanes, and from 128 KiB with 16, or more with over 1 GiB of memory. */
-    bool kill_safe;
+    bool kill_safe; /* has no effect: every store is, unless `lose_writes_on_kill` is set */
     /* In store mode, new data leaves enough disk space and memory for any number of changes that
      * add none, such as an expiry for every key. That takes a few percent of the disk, and up to a
      * fifth of the memory while the keys have no expiry. */
     bool shrink_reserve;
-    uint8_t spare[6];
+    /* By default, changes with GOBLIN_DURABILITY_NONE survive the death of the process, though not
+     * a power loss. Each is copied to a file in the page cache, which takes as much memory as the
+     * write blocks. To keep that copy small, a large value waits for the device instead: from 1 MiB
+     * with two lanes, and from 128 KiB with 16, or more with over 1 GiB of memory.
+     *
+     * This option saves the copy, for bulk loads that can be repeated. Any end of the process
+     * without goblin_close or goblin_flush, even by exit(), then loses the changes of the last
+     * `flush_ms`, and those that the device had not completed. A cache misses their keys, and the
+     * other modes serve the older values. */
+    bool lose_writes_on_kill;
+    uint8_t spare[5];
 
     /* If `memory_bytes` is too small, the error or warning names an amount that suffices. A program
      * whose own limit covers more than the store converts that amount here. NULL: it is named as it

@@ -17,7 +17,6 @@
 #include "engine/core/store.h"
 #include "engine/disk/config.h"
 #include "engine/disk/drive.h"
-#include "engine/exit.h"
 #include "engine/gc/catch_up.h"
 #include "engine/gc/evict_keys.h"
 #include "engine/gc/expire.h"
@@ -581,7 +580,6 @@ int gb_store_start(struct goblin **out, const struct goblin_options *options,
         gb_store_abandon(*out);
         return rc;
     }
-    gb_exit_register(*out);
     return GOBLIN_OK;
 }
 
@@ -609,7 +607,6 @@ int goblin_close(struct goblin *store)
                      goblin_strerror(synced));
         return -EBUSY;
     }
-    gb_exit_unregister(store);
     gb_maintenance_stop(store);
     GB_ASSERT(store->readers == NULL);
     int rc = 0;
@@ -646,7 +643,6 @@ int goblin_close(struct goblin *store)
 
 void gb_store_abandon(struct goblin *store)
 {
-    gb_exit_forget(store);
     gb_fetch_pool_drain(store);
     gb_maintenance_stop(store);
     destroy_store(store);

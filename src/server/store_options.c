@@ -6,7 +6,7 @@
  *   which it records buffered changes.
  * - defer_listing makes non-blocking writes leave that recording to a later call, because it can
  *   block an event loop.
- * - kill_safe makes buffered writes survive a kill of the process.
+ * - lose_writes_on_kill saves the copy that lets buffered writes survive a kill of the process.
  * - shrink_reserve keeps space in a full store for changes that add no data, such as new expiries.
  * - record_bytes is the usual size of large values, which the write buffers should hold in one
  *   piece.
@@ -22,13 +22,12 @@
 
 void gb_store_options_complete(struct goblin_options *options, uint32_t page_bytes)
 {
-    /* Only a cluster's node keeps expired objects. It needs none of the three options for a
-     * standalone store: its journal makes writes survive a kill, its quota leaves space free, and
-     * its expiries follow the cluster's time instead of the clock. */
+    /* Only a cluster's node keeps expired objects. Its journal makes writes survive a kill, its
+     * quota leaves space free, and its expiries follow the cluster's time instead of the clock. */
     const bool is_standalone = !options->keep_expired;
     options->catch_sigbus = true;
     options->defer_listing = true;
-    options->kill_safe = is_standalone;
+    options->lose_writes_on_kill = !is_standalone;
     options->shrink_reserve = is_standalone;
     options->record_bytes = page_bytes;
     options->admitted_marks = SET_MARK;

@@ -42,6 +42,7 @@ int machine_open(struct machine *machine, enum gb_node_store store)
         .on_loss = store == GB_NODE_DATA ? gb_repair_queue_add_damaged : NULL,
         .on_loss_arg = &machine->view.repairs,
         .keep_expired = true,
+        .lose_writes_on_kill = true,
         .clock = store_clock_ms,
         .clock_arg = machine->world,
     };

@@ -95,6 +95,7 @@ static bool begin_store(struct run *run)
     setting->lies = run->lies;
     if (run->lies) {
         /* Little but full blocks reaches the device: most kills lose what was never promised. */
+        setting->options.lose_writes_on_kill = true;
         setting->options.flush_ms = 60000;
         setting->options.durability = GOBLIN_DURABILITY_NONE;
         setting->hasty = true;

@@ -60,6 +60,7 @@ void crash_draw_setting(struct crash_setting *setting, const char *root, uint64_
     setting->keys = 60 + (unsigned)gb_rng_below(&rng, 600);
     setting->clears = chance(&rng, 50);
     setting->hasty = chance(&rng, 35);
+    options->lose_writes_on_kill = chance(&rng, 50);
     if (setting->hasty) {
         options->durability = GOBLIN_DURABILITY_NONE;
     }
@@ -94,7 +95,7 @@ void crash_describe_setting(const struct crash_setting *setting, char *text, siz
         text, len,
         "store %" PRIu64 ": %s on %s%s, %" PRIu64 " MiB in segments of %" PRIu64
         " MiB on %zu drives, %u lanes, memory %" PRIu64
-        " MiB, blocks of %u KiB, flush %u ms, durability %d, checkpoints %s%s%s%s, %u keys",
+        " MiB, blocks of %u KiB, flush %u ms, durability %d, checkpoints %s%s%s%s%s, %u keys",
         setting->number, options->mode == GOBLIN_MODE_STORE ? "store" : "cache",
         options->io == GOBLIN_IO_URING ? "io_uring" : "sync",
         options->caching == GOBLIN_CACHING_BUFFERED ? " buffered" : "",
@@ -102,5 +103,6 @@ void crash_describe_setting(const struct crash_setting *setting, char *text, siz
         options->lanes, options->memory_bytes / GB_MIB, options->write_block_bytes / 1024,
         options->flush_ms, (int)options->durability, checkpoints,
         setting->heads ? ", heads apart" : "", setting->clears ? ", clears" : "",
-        setting->hasty ? ", hasty" : "", setting->keys);
+        setting->hasty ? ", hasty" : "",
+        options->lose_writes_on_kill ? ", loses writes on a kill" : "", setting->keys);
 }

@@ -225,6 +225,10 @@ static void acknowledge(struct worker *worker, const struct attempt *attempt, ui
            !atomic_compare_exchange_weak(&shared->max_version, &highest, version)) {
     }
     atomic_fetch_add(&shared->acknowledged[promise], 1);
+    /* By default, a buffered change survives a kill like a written one. */
+    if (promise == GOBLIN_DURABILITY_NONE && !worker->setting->options.lose_writes_on_kill) {
+        promise = GOBLIN_DURABILITY_WRITTEN;
+    }
     crashkey_acknowledge(key_of(worker, attempt), version, crash_now_ns(),
                          worker->setting->lies ? GOBLIN_DURABILITY_WRITTEN : promise);
 }

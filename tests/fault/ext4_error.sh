@@ -43,7 +43,7 @@ check_library() { # options of the store, how many of its files must be mapped
 
 mount_ext4 defaults user_xattr || { fail "no file system"; finish; }
 [ -w "$(trigger_file)" ] || skip "ext4 cannot be made to fail here"
-for store in "mode=store kill_safe=1" mode=cache; do
+for store in mode=store "mode=cache lose_writes_on_kill=1"; do
     pass mount_ext4 defaults user_xattr
     check_library "$store" 1
     for options in data=journal nodelalloc; do

@@ -4,7 +4,8 @@
  *     faultload LOG < commands
  *
  *     open DIR [name=value ...]         create=1 read_only=1 size segment memory lanes mode io
- *                                       caching flush_ms block head heads=1 kill_safe=1
+ *                                       caching flush_ms block head heads=1
+ *                                       lose_writes_on_kill=1
  *     put FIRST COUNT LEAST MOST HOW    values of LEAST to MOST bytes; HOW: none written synced
  *     stream FIRST COUNT LEAST MOST HOW the same through writers
  *     delete FIRST COUNT HOW
@@ -129,8 +130,8 @@ static void set_option(struct goblin_options *options, const char *name, const c
         options->create = number(value) != 0;
     } else if (strcmp(name, "read_only") == 0) {
         options->read_only = number(value) != 0;
-    } else if (strcmp(name, "kill_safe") == 0) {
-        options->kill_safe = number(value) != 0;
+    } else if (strcmp(name, "lose_writes_on_kill") == 0) {
+        options->lose_writes_on_kill = number(value) != 0;
     } else if (strcmp(name, "degraded") == 0) {
         options->degraded = number(value) != 0;
     } else if (strcmp(name, "size") == 0) {

@@ -155,7 +155,7 @@ void gb_filling_check_grid(struct gb_fixture *fixture, const struct gb_filling_l
         options->lanes = layouts[i / 12].lanes;
         options->mode = (enum goblin_mode)(i / 4 % 3);
         options->index = is_packed ? GOBLIN_INDEX_PACKED : GOBLIN_INDEX_HASHED;
-        options->kill_safe = options->defer_listing = is_server;
+        options->defer_listing = is_server;
         options->shrink_reserve = options->catch_sigbus = is_server;
         printf("%u MiB, %u lanes, %s, %s, %s: ", (unsigned)(options->memory_bytes / GB_MIB),
                options->lanes, gb_modes_name(options->mode), is_packed ? "packed" : "hashed",

@@ -32,6 +32,7 @@ int gb_simstore_setup(void **state)
         .memory_bytes = 16 * GB_MIB,
         .write_block_bytes = 64 * GB_KIB,
         .flush_ms = UINT32_MAX,
+        .lose_writes_on_kill = true, /* so that a test can choose the records that a kill loses */
         .checkpoint_s = UINT32_MAX,
         .clock = tell_time,
         .clock_arg = sim,

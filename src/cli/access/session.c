@@ -206,6 +206,9 @@ int gb_session_try_open(struct gb_session *session, const char *name,
 {
     struct goblin_options merged = *options;
     merged.maintenance = true;
+    /* A command succeeds only once it has closed the store, so a kill loses nothing that it has
+     * acknowledged. */
+    merged.lose_writes_on_kill = true;
     int result = gb_session_prepare(session, name, settings, &merged, error);
     if (result == GOBLIN_OK) {
         result = goblin_open(&session->store, &merged, error);

@@ -48,6 +48,7 @@ static void plan_stores(struct gb_layout_plan *plan, uint64_t memory_bytes)
         .head_bytes = 4096,
         .ordered = GOBLIN_ORDERED_OFF,
         .write_block_bytes = 256 * GB_KIB,
+        .lose_writes_on_kill = true, /* an entry is acknowledged only after a sync */
         .preallocate = true,
     };
     plan->journal_bytes = journal_size * JOURNAL_PERCENT / 100;
@@ -66,6 +67,7 @@ static void plan_stores(struct gb_layout_plan *plan, uint64_t memory_bytes)
         .mode = GOBLIN_MODE_STORE,
         .memory_bytes = memory_bytes - plan->node_bytes,
         .keep_expired = true,
+        .lose_writes_on_kill = true, /* the journal is replayed */
         .preallocate = true,
     };
     /* While the journal is replayed, the store may exceed the quota by the reserved amount. */

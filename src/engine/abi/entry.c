@@ -22,7 +22,6 @@ int goblin_open_directory(struct goblin **out, const char *dir, uint64_t size_by
     const struct goblin_options options = {.dirs = &dir,
                                            .dir_count = 1,
                                            .create = size_bytes != 0,
-                                           .kill_safe = true,
                                            .size_bytes = size_bytes,
                                            .memory_bytes = memory_bytes,
                                            .mode = mode};

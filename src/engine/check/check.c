@@ -278,6 +278,7 @@ static int repair_store(struct gb_check *check, struct goblin_error *error)
     }
     options.create = false;
     options.read_only = false;
+    options.lose_writes_on_kill = true; /* a repair syncs its changes */
     options.degraded = find_loss(check, false) != NULL;
     options.maintenance = true;
     int rc = open_store(check, &options, error);

@@ -99,7 +99,6 @@ struct goblin {
     struct goblin_reader *readers;
     struct gb_fetch_pool fetch_pool;
     _Atomic unsigned writer_count;
-    struct gb_exit_state exit;
 
     struct gb_store_thread maintenance;
     struct gb_store_thread sealer;

@@ -133,11 +133,4 @@ struct gb_fetch_pool {
     unsigned count; /* idle or in use */
 };
 
-/* The store's place among those that are saved at exit; see exit.h. */
-struct gb_exit_state {
-    struct goblin *next;
-    bool is_registered;
-    _Atomic bool has_begun; /* the process is ending, so every change waits for the drive */
-};
-
 #endif

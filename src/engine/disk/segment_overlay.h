@@ -2,8 +2,7 @@
  * A segment's *overlay*: bytes that belong in a segment, one of the files of the log, but have not
  * been written to it.
  *
- * With the option `kill_safe`, a killed process leaves copies of its write buffers in the file
- * BLOCKS. The next open must read those records before it may write anything, and a read-only open
+ * A killed process leaves copies of its write buffers in the file BLOCKS. The next open must read those records before it may write anything, and a read-only open
  * never writes. So it keeps them in RAM as overlays (recovery/completion.h), and the segment reader
  * (segment_reader.h) shows them in place of the file's bytes.
  *

@@ -33,7 +33,7 @@ void gb_deferred_batches_cover(struct goblin *store, uint64_t serial)
 /* Saves the deferred changes of every lane. Takes no lane's lock, so the caller may hold some. */
 static void save_all_lanes(struct goblin *store)
 {
-    if (store->options.kill_safe) {
+    if (!store->options.lose_writes_on_kill) {
         gb_shadows_save_all(store);
         return;
     }

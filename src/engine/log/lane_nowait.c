@@ -155,7 +155,7 @@ static bool has_header_block(struct gb_lane *lane)
 bool gb_lane_switch_nowait(struct gb_lane *lane, enum gb_priority priority)
 {
     GB_ASSERT_LOCKED(&lane->lock);
-    if (lane->store->options.kill_safe) {
+    if (!lane->store->options.lose_writes_on_kill) {
         return false; /* recovery ignores a shadow block unless its segment has a header on disk */
     }
     const struct gb_segment *segment = lane->segment;

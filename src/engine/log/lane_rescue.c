@@ -40,7 +40,7 @@
 void gb_lane_detach(struct gb_lane *lane, struct gb_write_block *block)
 {
     gb_shadows_release(lane, block);
-    if (lane->store->options.kill_safe) {
+    if (!lane->store->options.lose_writes_on_kill) {
         /* This keeps the shadow block until its records are written elsewhere. */
         gb_write_through_begin(lane);
     }

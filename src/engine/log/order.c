@@ -116,14 +116,9 @@ uint64_t gb_order_commit(struct gb_lane *lane, struct gb_append *append, uint64_
 
 /* Makes the predecessors as safe as the change, before the change is acknowledged. They may be in
  * any lane, so all lanes are written or synced, or their buffered changes are saved from a kill by
- * goblin_list_changes. With `defer_listing`, a `nowait` caller makes that call itself. While the
- * process exits, the change is not saved (gb_pending_add), so its predecessors must be written. */
+ * goblin_list_changes. With `defer_listing`, a `nowait` caller makes that call itself. */
 int gb_order_finish(struct goblin *store, enum goblin_durability durability, bool nowait)
 {
-    if (atomic_load(&store->exit.has_begun) &&
-        gb_put_durability(store, durability) <= GOBLIN_DURABILITY_NONE) {
-        durability = GOBLIN_DURABILITY_WRITTEN;
-    }
     if (gb_put_durability(store, durability) > GOBLIN_DURABILITY_NONE) {
         const int rc = gb_batches_make_durable(store, durability);
         if (rc < 0 || !gb_saved_order_is_behind(store)) {

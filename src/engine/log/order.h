@@ -48,7 +48,7 @@ int gb_order_prepare(struct goblin *store, bool nowait);
 static inline enum goblin_durability gb_order_protection(const struct goblin *store,
                                                          enum goblin_durability durability)
 {
-    return store->options.kill_safe ? GOBLIN_DURABILITY_NONE : durability;
+    return store->options.lose_writes_on_kill ? durability : GOBLIN_DURABILITY_NONE;
 }
 
 /* Returns false if `nowait` is set and another thread has the lock. */

@@ -151,12 +151,8 @@ void gb_pending_add(struct gb_lane *lane, const void *key, size_t key_len, uint6
 {
     if (gb_pending_lists_keys(lane->store)) {
         add_hash(lane, key, key_len, sequence, nowait);
-    } else if (lane->store->options.kill_safe) {
-        gb_shadows_add(lane, nowait);
     } else {
-        /* The process may end before the record is written. An entry would then make recovery drop
-         * the key's acknowledged value, so the change waits for the drive without one. */
-        gb_write_through_note_unprotected(lane);
+        gb_shadows_add(lane, nowait);
     }
 }
 

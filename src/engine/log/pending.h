@@ -10,8 +10,8 @@
  * lane's ring in the file. The page cache keeps the file when the process dies, and the next open
  * drops the keys whose saved change is missing from the log (recovery/unwritten.h). A ring has an
  * entry for every record that the lane's write blocks can hold. Writing to the file can block, so
- * with `defer_listing` an event loop queues its entries in memory and writes them later. With
- * `kill_safe`, the records themselves are saved instead (shadows.h). If the file cannot be written,
+ * with `defer_listing` an event loop queues its entries in memory and writes them later. The list
+ * is used only with `lose_writes_on_kill`; by default the records themselves are saved (shadows.h). If the file cannot be written,
  * changes wait for the drive (write_through.h).
  *
  * An ordered change (order.h) is lost with its predecessor, which may stay buffered in another lane
@@ -53,10 +53,10 @@ static inline bool gb_pending_is_required(const struct goblin *store,
            gb_put_durability(store, durability) <= GOBLIN_DURABILITY_NONE;
 }
 
-/* Returns whether gb_pending_add now saves a change as an entry of the list. */
+/* Returns whether gb_pending_add saves a change as an entry of the list, not in a shadow block. */
 static inline bool gb_pending_lists_keys(const struct goblin *store)
 {
-    return !store->options.kill_safe && !atomic_load(&store->exit.has_begun);
+    return store->options.lose_writes_on_kill;
 }
 
 /* Returns whether the queue of deferred entries has space for the changes, so that gb_pending_add

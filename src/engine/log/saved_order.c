@@ -1,7 +1,7 @@
 /*
  * Records which ordered changes are known to survive a kill of the process. *Ordered changes*
  * (order.h) have rising numbers, and recovery normally rejects one if the previous one is missing.
- * With the option `kill_safe`, buffered changes are *saved* in the file BLOCKS, and this file
+ * By default, buffered changes are *saved* in the file BLOCKS, and this file
  * writes two numbers there: the first and the last of a range of changes that have all been saved.
  *
  * Recovery uses the range to tell a damaged change from one that was never saved. For example, if
@@ -43,7 +43,7 @@ void gb_saved_order_restart(void *store)
 void gb_saved_order_extend(struct goblin *store, uint64_t batch)
 {
     struct gb_blocks_file *blocks = &store->pending.blocks;
-    if (!store->options.kill_safe || batch <= atomic_load(&blocks->last_saved)) {
+    if (store->options.lose_writes_on_kill || batch <= atomic_load(&blocks->last_saved)) {
         return;
     }
     (void)pthread_mutex_lock(&store->lanes[0].shadows.lock);

@@ -1,8 +1,7 @@
 /*
  * Records which ordered changes a kill of the process cannot have lost. An *ordered change*
  * (order.h) survives a crash only together with the ordered change before it, its *predecessor*.
- * This module is used with the option `kill_safe`, which saves buffered records in *shadow blocks*
- * in the file BLOCKS (shadows.h).
+ * This module is used when buffered records are saved in *shadow blocks* in the file BLOCKS (shadows.h).
  *
  * Problem: Recovery rejects an ordered change whose predecessor is missing. But after a kill, a
  * record can also be missing because it is damaged. That must cost only this record, and not the
@@ -32,8 +31,9 @@ void gb_saved_order_restart(void *store);
 /* Returns whether an ordered change is later than the range's end. */
 static inline bool gb_saved_order_is_behind(const struct goblin *store)
 {
-    return store->options.kill_safe && atomic_load(&store->batches.last_ordered) >
-                                           atomic_load(&store->pending.blocks.last_saved);
+    return !store->options.lose_writes_on_kill &&
+           atomic_load(&store->batches.last_ordered) >
+               atomic_load(&store->pending.blocks.last_saved);
 }
 
 /* Moves the range's end to `batch`, up to which all ordered changes have been saved. */

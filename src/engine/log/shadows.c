@@ -1,6 +1,5 @@
 /*
- * Copies buffered records to the file BLOCKS, so that they survive a kill of the process (the
- * option `kill_safe`): the page cache keeps the file's bytes without any sync. Each lane, an append
+ * Copies buffered records to the file BLOCKS, so that they survive a kill of the process: the page cache keeps the file's bytes without any sync. Each lane, an append
  * stream of the log, collects records in a few *write blocks* in memory, and each write block has a
  * copy in the file, its *shadow block*. The file begins with a table that has an entry for each
  * shadow block, with its length and its place in the log.
@@ -40,7 +39,7 @@ uint32_t gb_shadows_cut_bytes(const struct gb_lane *lane)
 {
     const struct goblin *store = lane->store;
     const uint32_t block_bytes = store->options.write_block_bytes;
-    if (!store->options.kill_safe) {
+    if (store->options.lose_writes_on_kill) {
         return block_bytes;
     }
     const uint64_t share = gb_memory_share(GB_MEMORY_DIRTY_SHADOWS, store->options.memory_bytes);
@@ -50,7 +49,7 @@ uint32_t gb_shadows_cut_bytes(const struct gb_lane *lane)
 
 void gb_shadows_open(struct goblin *store)
 {
-    if (store->options.kill_safe) {
+    if (!store->options.lose_writes_on_kill) {
         gb_blocks_file_open(store);
         gb_saved_order_restart(store);
         store->segments.on_data_lost = gb_saved_order_restart;

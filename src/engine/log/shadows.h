@@ -1,5 +1,6 @@
 /*
- * Lets buffered changes survive a kill of the process (ADR 61), with the option `kill_safe`.
+ * Lets buffered changes survive a kill of the process (ADR 61), unless the option
+ * `lose_writes_on_kill` is set.
  *
  * Problem: Each lane, an append stream of the log, collects records in *write blocks* in memory.
  * With durability `none`, a change is acknowledged while its record is still there. Waiting for the

@@ -17,7 +17,7 @@
  * open. */
 static bool lacks_protecting_file(const struct goblin *store)
 {
-    if (store->options.kill_safe) {
+    if (!store->options.lose_writes_on_kill) {
         return store->pending.blocks.file == NULL;
     }
     return gb_pending_is_enabled(store) && store->pending.file == NULL;
@@ -25,8 +25,7 @@ static bool lacks_protecting_file(const struct goblin *store)
 
 void gb_write_through_end(struct gb_lane *lane)
 {
-    const bool stays =
-        lacks_protecting_file(lane->store) || atomic_load(&lane->store->exit.has_begun);
+    const bool stays = lacks_protecting_file(lane->store);
     atomic_store(&lane->write_through, stays ? GB_WRITE_THROUGH_ON : 0);
 }
 
@@ -52,7 +51,7 @@ static int write_unprotected(struct gb_lane *lane, bool nowait)
 
 int gb_write_through_protect_deferred(struct gb_lane *lane, bool nowait)
 {
-    const bool has_shadows = lane->store->options.kill_safe;
+    const bool has_shadows = !lane->store->options.lose_writes_on_kill;
     if (has_shadows ? gb_shadows_has_unsaved(lane) : gb_pending_has_deferred(lane)) {
         if (nowait) {
             return -EAGAIN;
@@ -80,7 +79,7 @@ int goblin_list_changes(struct goblin *store, bool nowait)
     }
     const uint64_t last_ordered = atomic_load(&store->batches.last_ordered);
     const uint64_t last_serial = atomic_load(&store->batches.last_serial);
-    const bool saves_all = store->options.kill_safe && !nowait;
+    const bool saves_all = !store->options.lose_writes_on_kill && !nowait;
     if (saves_all) {
         gb_shadows_save_all(store);
     }

@@ -129,7 +129,8 @@ void gb_checkpoint_reserve_space(struct goblin *store)
     }
     /* A cache that was filled without shadow blocks must not evict for them until it takes new
      * objects. */
-    bool must_not_evict = store->options.kill_safe && store->options.mode == GOBLIN_MODE_CACHE &&
+    bool must_not_evict = !store->options.lose_writes_on_kill &&
+                          store->options.mode == GOBLIN_MODE_CACHE &&
                           gb_budget_is_before_first_put(store);
     uint32_t min_free = must_not_evict ? gb_reclaim_target(store)
                                        : gb_lane_reserved_segments(store, GB_PRIORITY_PLAIN);

@@ -1,6 +1,5 @@
 /*
- * Restores the records that were still buffered when the process was killed. With the option
- * `kill_safe`, each write buffer has a copy in the file BLOCKS, its *shadow block*. A table at the
+ * Restores the records that were still buffered when the process was killed. Each write buffer has a copy in the file BLOCKS, its *shadow block*. A table at the
  * start of BLOCKS shows where in which *segment*, or file of the log, each one belongs. An open
  * takes three steps:
  *

@@ -1,6 +1,6 @@
 /*
  * Completes the segment files of the log with the records that a killed process had not written
- * yet. With the option `kill_safe`, such records are in *shadow blocks*, copies of the write
+ * yet. Such records are in *shadow blocks*, copies of the write
  * buffers in the file BLOCKS (log/shadows.h). An open calls the three functions below in their
  * order.
  *

@@ -63,6 +63,7 @@ struct goblin_options gb_resize_base_options(const struct goblin_options *option
         .clock_arg = options->clock_arg,
         .keep_expired = options->keep_expired,
         .maintenance = options->maintenance,
+        .lose_writes_on_kill = true, /* the resize syncs before it gives up any of the old store */
         .total_memory = options->total_memory,
         .total_memory_arg = options->total_memory_arg,
     };

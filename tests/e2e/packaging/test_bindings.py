@@ -89,19 +89,9 @@ class Bindings(unittest.TestCase):
         self.assertEqual(printed, "b'value'\n")
 
 
-# `store` has the library's defaults. The `kill_safe` that the module sets would hide a loss at exit.
 START = """
 import ctypes, goblin, os, sys, threading
-class Options(ctypes.Structure):
-    _fields_ = [("dirs", ctypes.POINTER(ctypes.c_char_p)), ("dir_count", ctypes.c_size_t)]
-def open_with_defaults(out, directory, *_):
-    options = Options((ctypes.c_char_p * 1)(directory), 1)
-    return goblin._lib.goblin_open_sized(out, ctypes.byref(options), None, ctypes.c_size_t(ctypes.sizeof(options)))
-if not os.path.exists("store"):
-    goblin.Store("store", 64 << 20).close()
-open_directory, goblin._lib.goblin_open_directory = goblin._lib.goblin_open_directory, open_with_defaults
-store = goblin.Store("store")
-goblin._lib.goblin_open_directory = open_directory
+store = goblin.Store("store", 64 << 20)
 """
 
 

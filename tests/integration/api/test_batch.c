@@ -408,7 +408,8 @@ static int try_all(struct gb_simstore *sim, const char *text)
 static void try_commit__never_waits_for_a_busy_drive(void **state)
 {
     struct gb_simstore *sim = *state;
-    sim->options.kill_safe = sim->options.defer_listing = true;
+    sim->options.lose_writes_on_kill = false;
+    sim->options.defer_listing = true;
     gb_simstore_open(sim);
     warm_up(sim);
     simdisk_hold_back(sim->disk, true);
@@ -461,7 +462,8 @@ static void delete_that_finds_nothing__saves_the_deferred_batch_behind_it(void *
 {
     struct gb_simstore *sim = *state;
     sim->options.mode = GOBLIN_MODE_STORE;
-    sim->options.kill_safe = sim->options.defer_listing = true;
+    sim->options.lose_writes_on_kill = false;
+    sim->options.defer_listing = true;
     gb_simstore_open(sim);
     warm_up(sim);
     assert_int_equal(try_all(sim, "after"), GOBLIN_OK);

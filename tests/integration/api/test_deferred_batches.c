@@ -1,7 +1,7 @@
 /*
  * Tests goblin_batch_try_commit, which commits several changes atomically without blocking.
  *
- * With the option `kill_safe`, a store *saves* each buffered change: it makes a copy that survives
+ * By default, a store *saves* each buffered change: it makes a copy that survives
  * a kill of the process. With `defer_listing` as well, a batch from goblin_batch_try_commit is
  * visible at once, but is saved only later, for example by goblin_list_changes. Until then a kill
  * can undo the batch, so a change that depends on it must not survive alone. For example, an add
@@ -83,7 +83,8 @@ static void nowait_change__builds_on_a_deferred_batch_only_once_that_is_saved(vo
 {
     struct gb_simstore *sim = *state;
     sim->options.mode = GOBLIN_MODE_STORE;
-    sim->options.kill_safe = sim->options.defer_listing = true;
+    sim->options.lose_writes_on_kill = false;
+    sim->options.defer_listing = true;
     gb_simstore_open(sim);
     warm_up(sim);
     for (enum builder builder = 0; builder < BUILDERS; builder++) {
@@ -104,7 +105,8 @@ static void nowait_change__checks_its_condition_after_a_batch_was_saved_in_passi
     struct gb_simstore *sim = *state;
     sim->options.mode = GOBLIN_MODE_STORE;
     sim->options.lanes = 1;
-    sim->options.kill_safe = sim->options.defer_listing = true;
+    sim->options.lose_writes_on_kill = false;
+    sim->options.defer_listing = true;
     gb_simstore_open(sim);
     warm_up(sim);
     const struct goblin_put_options if_absent = {.condition = GOBLIN_IF_ABSENT, .nowait = true};
@@ -138,7 +140,8 @@ static void blocking_change__survives_a_kill_only_with_the_batch_behind_it(void 
     struct gb_simstore *sim = *state;
     sim->options.mode = GOBLIN_MODE_STORE;
     sim->options.lanes = 4;
-    sim->options.kill_safe = sim->options.defer_listing = true;
+    sim->options.lose_writes_on_kill = false;
+    sim->options.defer_listing = true;
     simdisk_set_mappable(sim->disk, false);
     simdisk_set_cuts_only_kill(sim->disk, true);
     gb_simstore_open(sim);

@@ -46,7 +46,7 @@ static void close__reports_a_sync_that_fails_for_lack_of_space(void **state)
 static void fail_to_clear_group(struct gb_simstore *sim)
 {
     sim->options.mode = GOBLIN_MODE_STORE;
-    sim->options.kill_safe = true;
+    sim->options.lose_writes_on_kill = false;
     gb_simstore_open(sim);
     assert_int_equal(goblin_put(sim->store, GROUP_KEY, GOBLIN_LITERAL("old"), NULL, NULL),
                      GOBLIN_OK);

@@ -30,7 +30,7 @@ static void open__charges_the_tables_of_the_plan(void **state)
         options->index = (bits & 1) != 0 ? GOBLIN_INDEX_PACKED : GOBLIN_INDEX_HASHED;
         options->memory_bytes = (bits & 2) != 0 ? 300 * GB_MIB : 16 * GB_MIB;
         options->admit = (bits & 4) != 0 ? GOBLIN_ADMIT_SECOND : GOBLIN_ADMIT_ALL;
-        options->kill_safe = (bits & 8) != 0;
+        options->lose_writes_on_kill = (bits & 8) == 0;
         options->defer_listing = (bits & 16) != 0;
         options->maintenance = (bits & 32) != 0;
         gb_fixture_open(fixture);

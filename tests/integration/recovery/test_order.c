@@ -5,7 +5,7 @@
  * After a power loss, the store must have a prefix of the ordered changes: if A, B and C were made
  * in that order, it may have A alone, or A and B, but never A and C. This is not trivial, because
  * the changes go to different *lanes*, parallel logs that are synced separately. After a mere kill,
- * a store with `kill_safe` must keep all of them. The main test makes random changes, records the
+ * a store with shadow blocks must keep all of them. The main test makes random changes, records the
  * expected state after each, cuts the power of the simulated disk, and looks for the recovered
  * state in that history.
  */
@@ -210,7 +210,7 @@ static void ordered_changes__wait_for_no_sync_and_survive_a_kill(void **state)
     struct gb_simstore *sim = *state;
     struct history history = {.steps = 0};
     gb_rng_init(&history.rng, gb_seed_get());
-    sim->options.kill_safe = true;
+    sim->options.lose_writes_on_kill = false;
     open_store(sim);
     for (unsigned i = 0; i < 20; i++) {
         gb_maintenance_tick(sim->store); /* so that no change has to create a segment's file */
@@ -281,7 +281,7 @@ static void expect_all_but_first(struct gb_simstore *sim, uint32_t flags)
 static void damage_and_a_kill__lose_no_later_change(void **state)
 {
     struct gb_simstore *sim = *state;
-    sim->options.kill_safe = true;
+    sim->options.lose_writes_on_kill = false;
     open_store(sim);
     for (uint32_t flags = 1; flags <= 3; flags++) {
         put_all_and_damage_first(sim, flags, flags == 1 ? STREAMED_SIZE : 100, flags == 2);
@@ -297,7 +297,7 @@ static void damage_and_a_kill__lose_no_later_change(void **state)
 static void failed_sync_or_power_loss__make_a_missing_change_end_the_prefix(void **state)
 {
     struct gb_simstore *sim = *state;
-    sim->options.kill_safe = true;
+    sim->options.lose_writes_on_kill = false;
     open_store(sim);
     put_all_and_damage_first(sim, 1, 100, false);
     simdisk_fail_nth(sim->disk, SIMDISK_SYNC, 1);

@@ -10,9 +10,7 @@
 #include "base/rng.h"
 #include "engine/core/store.h"
 #include "engine/log/lane.h"
-#include "engine/log/write_through.h"
 #include "lib/fixture.h"
-#include "lib/simstore.h"
 
 #define KEYS   200u
 #define SMALL  100u
@@ -21,6 +19,7 @@
 static void open_cache(struct gb_fixture *fixture)
 {
     fixture->options.mode = GOBLIN_MODE_CACHE;
+    fixture->options.lose_writes_on_kill = true;
     fixture->options.flush_ms = 3600000; /* only full blocks are written */
     gb_fixture_open(fixture);
 }
@@ -203,63 +202,6 @@ static void overflow__drops_everything_once(void **state)
     kill_and_open(fixture);
     expect_gone(fixture, KEYS);
     gb_fixture_expect(fixture, KEYS, SMALL, 1);
-}
-
-/* While a process exits, its lanes are in write-through, and its other threads may be in the middle
- * of a change when it ends. The key must keep the value that was acknowledged before. */
-static void exit__in_the_middle_of_a_change_drops_nothing(void **state)
-{
-    struct gb_simstore *sim = *state;
-    gb_simstore_open(sim);
-    sim->options.create = false;
-    for (unsigned kind = 0; kind < 3; kind++) {
-        struct gb_key key;
-        struct goblin_change change = {.key = gb_key_at(&key, kind),
-                                       .value = GOBLIN_LITERAL("new")};
-        gb_simstore_put(sim, kind, SMALL);
-        assert_int_equal(goblin_flush(sim->store), GOBLIN_OK);
-        atomic_store(&sim->store->exit.has_begun, true);
-        for (unsigned i = 0; i < sim->store->lane_count; i++) {
-            gb_write_through_begin(&sim->store->lanes[i]);
-        }
-        simdisk_outage(sim->disk, 1u << SIMDISK_WRITE, -EMFILE); /* never reaches the file */
-        int rc = 0;
-        if (kind == 0) {
-            rc = goblin_put(sim->store, change.key, change.value, NULL, NULL);
-        } else if (kind == 1) {
-            rc = goblin_touch(sim->store, change.key, sim->now_ms + 60000, GOBLIN_DURABILITY_NONE);
-        } else {
-            rc = goblin_batch_commit(sim->store, &change, 1, GOBLIN_DURABILITY_NONE, NULL);
-        }
-        assert_int_equal(rc, -EMFILE);
-        goblin_reader_destroy(sim->reader);
-        gb_store_abandon(sim->store);
-        simdisk_outage(sim->disk, 0, 0);
-        gb_simstore_open(sim);
-        gb_simstore_expect(sim, kind, SMALL, kind);
-    }
-}
-
-/* A change during the exit has no entry, so it must not be lost with its predecessor. */
-static void exit__writes_the_predecessor_of_an_ordered_change(void **state)
-{
-    struct gb_fixture *fixture = *state;
-    const struct goblin_put_options in_order = {.condition = GOBLIN_IN_ORDER};
-    struct gb_key keys[2];
-    fixture->options.lanes = 2;
-    fill(fixture);
-    const struct goblin_slice first = gb_key_at(&keys[0], 0);
-    const struct gb_lane *lane = gb_store_lane(fixture->store, first.data, first.len);
-    struct goblin_slice second = first;
-    for (unsigned i = 1; gb_store_lane(fixture->store, second.data, second.len) == lane; i++) {
-        second = gb_key_at(&keys[1], i);
-    }
-    assert_int_equal(goblin_delete(fixture->store, first, &in_order), GOBLIN_OK);
-    atomic_store(&fixture->store->exit.has_begun, true);
-    assert_int_equal(goblin_delete(fixture->store, second, &in_order), GOBLIN_OK);
-    kill_and_open(fixture);
-    assert_int_equal(goblin_delete(fixture->store, first, NULL), GOBLIN_MISS);
-    assert_int_equal(goblin_delete(fixture->store, second, NULL), GOBLIN_MISS);
 }
 
 /* A store into a mapping beyond the end of its file faults as one on a failed file system does. */
@@ -455,8 +397,6 @@ int main(void)
         ON_FILES(kill__keeps_changes_that_were_written),
         ON_FILES(kill__drops_the_old_value_of_one_that_was_in_ram_only),
         ON_FILES(kill__drops_all_of_a_batch_that_one_lane_wrote_long_ago),
-        GB_ON_A_SIMULATED_DISK(exit__in_the_middle_of_a_change_drops_nothing),
-        ON_FILES(exit__writes_the_predecessor_of_an_ordered_change),
         ON_FILES(overflow__drops_everything_once),
         ON_FILES(fault_in_the_mapping__is_survived_and_the_list_goes_on),
         ON_FILES(random_bytes_in_the_file__drop_nothing),

@@ -533,6 +533,7 @@ static void reopen__gives_no_version_twice_after_crashes(void **state)
 {
     struct gb_fixture *fixture = *state;
     uint64_t last = 0;
+    fixture->options.lose_writes_on_kill = true;
     fixture->options.flush_ms = 3600000; /* nothing of it comes to the drive */
     for (unsigned life = 0; life < 4; life++) {
         gb_fixture_open(fixture);

@@ -1,11 +1,11 @@
 /*
- * Tests the option `kill_safe`, with which buffered changes survive a kill of the process.
+ * Tests that buffered changes survive a kill of the process.
  *
- * Each *lane*, one of a store's parallel logs, collects records in a write block in memory. With
- * `kill_safe`, the store also *saves* them: it copies them to a *shadow block* in the file BLOCKS.
+ * Each *lane*, one of a store's parallel logs, collects records in a write block in memory. By
+ * default, the store also *saves* them: it copies them to a *shadow block* in the file BLOCKS.
  * The next writable open *completes* the log from the shadow blocks, and a read-only open reads
  * them in place. With `defer_listing`, a change with `nowait` is saved only later, by
- * goblin_list_changes. A store without `kill_safe` can instead note the changed keys in the file
+ * goblin_list_changes. A store with `lose_writes_on_kill` can instead note the changed keys in the file
  * PENDING, so that recovery drops their old values.
  *
  * The tests kill stores on the simulated disk, also after failed writes, damage, and the loss of a
@@ -59,7 +59,7 @@ static struct gb_simstore *create(void **state)
     struct gb_simstore *sim = *state;
     sim->options.mode = GOBLIN_MODE_STORE;
     sim->options.dir_count = 1;
-    sim->options.kill_safe = true;
+    sim->options.lose_writes_on_kill = false;
     simdisk_set_mappable(sim->disk, false); /* so that writes of shadow blocks can fail */
     gb_simstore_open(sim);
     return sim;
@@ -84,7 +84,7 @@ static void read_only_open__sees_the_changes_and_writes_nothing(void **state)
     for (unsigned count = 1; count < OBJECTS; count += 3) {
         struct gb_simstore *sim = create(state);
         put_all(sim, 0, count);
-        sim->options.kill_safe = false;
+        sim->options.lose_writes_on_kill = true;
         sim->options.read_only = true;
         reopen(sim);
         expect_all(sim, count);
@@ -224,7 +224,8 @@ static void put_in_ram_only__saves_the_deferred_delete_of_the_old_value(void **s
     struct gb_simstore *sim = *state;
     const struct goblin_put_options nowait = {.nowait = true};
     struct gb_key key;
-    sim->options.kill_safe = sim->options.defer_listing = true;
+    sim->options.lose_writes_on_kill = false;
+    sim->options.defer_listing = true;
     sim->options.admit = GOBLIN_ADMIT_SECOND;
     gb_simstore_open(sim);
     assert_int_equal(gb_simstore_try_put(sim, 0, 10, 0, GOBLIN_DURABILITY_SYNCED), GOBLIN_OK);
@@ -291,8 +292,8 @@ static void change__that_is_neither_saved_nor_written_is_an_error(void **state)
 {
     for (unsigned i = 0; i < 8; i++) {
         struct gb_simstore *sim = create(state);
-        sim->options.kill_safe = (i & 1) != 0;
-        sim->options.never_stale = !sim->options.kill_safe;
+        sim->options.lose_writes_on_kill = (i & 1) == 0;
+        sim->options.never_stale = sim->options.lose_writes_on_kill;
         sim->options.defer_listing = (i & 2) != 0;
         reopen(sim);
         assert_int_equal(delete_in_outage(sim, (i & 4) != 0), -EIO);
@@ -355,7 +356,7 @@ static void shadows__of_16_lanes_use_few_pages_for_values_of_any_size(void **sta
     sim->options.write_block_bytes = 0;
     sim->options.lanes = 16;
     simdisk_set_mappable(sim->disk, false); /* a mapped file is slow to read page by page */
-    sim->options.kill_safe = true;
+    sim->options.lose_writes_on_kill = false;
     gb_simstore_open(sim);
     uint64_t count = 0;
     for (size_t i = 0; i < GB_ARRAY_LEN(sizes); i++) {
@@ -408,7 +409,7 @@ static void cache__serves_nothing_stale_without_its_first_drive(void **state)
     sim->options.dirs = dirs;
     sim->options.dir_count = sim->options.lanes = 3;
     sim->options.size_bytes = 96 * GB_MIB;
-    sim->options.kill_safe = true;
+    sim->options.lose_writes_on_kill = false;
     gb_simstore_open(sim);
     for (unsigned i = 0; i < 2; i++) {
         delete_all_and_kill(sim);
@@ -420,11 +421,11 @@ static void cache__serves_nothing_stale_without_its_first_drive(void **state)
 static void cache__serves_nothing_stale_if_its_changes_cannot_be_read(void **state)
 {
     struct gb_simstore *sim = *state;
-    for (unsigned kill_safe = 0; kill_safe < 2; kill_safe++) {
-        sim->options.kill_safe = kill_safe;
+    for (unsigned has_shadows = 0; has_shadows < 2; has_shadows++) {
+        sim->options.lose_writes_on_kill = !has_shadows;
         gb_simstore_open(sim);
         delete_all_and_kill(sim);
-        const char *path = kill_safe ? "/one/BLOCKS" : "/one/PENDING";
+        const char *path = has_shadows ? "/one/BLOCKS" : "/one/PENDING";
         assert_int_equal(simdisk_unreadable(sim->disk, path, 0, GB_BLOCK), 0);
         expect_to_stay_empty(sim);
         gb_simstore_close(sim);

@@ -59,7 +59,6 @@ static void save__takes_a_busy_lane_last_and_waits_for_it(void **state)
     struct gb_fixture *fixture = *state;
     fixture->options.size_bytes = 256 * GB_MIB;
     fixture->options.lanes = LANES;
-    fixture->options.kill_safe = true;
     fixture->options.defer_listing = true;
     fixture->options.flush_ms = 3600 * 1000; /* a block that is written needs no saving */
     gb_fixture_open(fixture);

@@ -152,7 +152,6 @@ static void copy_of_a_killed_store__has_every_write_and_is_explained(void **stat
 {
     struct gb_fixture *fixture = *state;
     fixture->options.mode = GOBLIN_MODE_STORE;
-    fixture->options.kill_safe = true;
     assert_int_equal(gb_fixture_try_open(fixture, NULL), GOBLIN_OK);
     const struct goblin_slice key = GOBLIN_LITERAL("key");
     assert_int_equal(goblin_put(fixture->store, key, key, NULL, NULL), GOBLIN_OK);

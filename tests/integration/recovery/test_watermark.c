@@ -249,6 +249,7 @@ static void keys_that_are_read__stay_while_others_are_evicted(void **state)
 static void change_and_kill(struct gb_fixture *fixture, bool never_stale)
 {
     fixture->options.mode = GOBLIN_MODE_STORE;
+    fixture->options.lose_writes_on_kill = true;
     fixture->options.never_stale = never_stale;
     fixture->options.flush_ms = 3600000;
     gb_fixture_open(fixture);

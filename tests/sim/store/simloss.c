@@ -6,7 +6,7 @@
  * docs/reference/durability.md gives:
  * - its object was reported as evicted, or was evicted by the open, which counts that;
  * - its value was in RAM only when the store ended;
- * - without `kill_safe`, a crash lost its latest change, and `crash_dropped` counts the older
+ * - with `lose_writes_on_kill`, a crash lost its latest change, and `crash_dropped` counts the older
  *   object.
  */
 #include <goblin/stats.h>
@@ -144,7 +144,7 @@ void simloss_note_residency(struct simrun *run, unsigned key)
 static bool lists_change(const struct simrun *run, enum goblin_durability durability)
 {
     return durability == GOBLIN_DURABILITY_NONE && simloss_has_change_list(run) &&
-           !run->options.kill_safe;
+           run->options.lose_writes_on_kill;
 }
 
 /* Appends a state that the store protects from a kill: at once, or when changes are next saved. A
@@ -183,7 +183,7 @@ void simloss_acknowledge(struct simrun *run, unsigned key, const struct simstate
         append_protected(run, model, &(struct simstate){.dropped = true}, nowait);
     }
     bool was_ram_only = simkey_current(model)->ram_only;
-    if (durability == GOBLIN_DURABILITY_NONE && run->options.kill_safe) {
+    if (durability == GOBLIN_DURABILITY_NONE && !run->options.lose_writes_on_kill) {
         append_protected(run, model, state, nowait);
     } else {
         simkey_append(model, state, durability);

@@ -33,7 +33,7 @@ static void draw_servers_options(struct goblin_options *options, struct gb_rng *
 {
     options->catch_sigbus = chance(rng, 50);
     options->defer_listing = chance(rng, 50);
-    options->kill_safe = chance(rng, 50);
+    options->lose_writes_on_kill = !chance(rng, 50);
     options->shrink_reserve = chance(rng, 50);
     options->steady_expiry = chance(rng, 50);
     options->record_bytes = chance(rng, 50) ? 32 * GB_KIB : 0;
@@ -77,18 +77,18 @@ void simoptions_draw(struct simrun *run)
     run->has_groups = chance(&rng, 50);
     run->result->servers = is_server;
     simrun_trace(run,
-                 "%s: kill_safe %d, defer_listing %d, shrink_reserve %d, steady_expiry %d, "
+                 "%s: shadows %d, defer_listing %d, shrink_reserve %d, steady_expiry %d, "
                  "never_stale %d, ordered %d; groups %d, mapped %d",
-                 is_server ? "a server" : "a library", options->kill_safe, options->defer_listing,
-                 options->shrink_reserve, options->steady_expiry, options->never_stale,
-                 (int)options->ordered, run->has_groups, is_mapped);
+                 is_server ? "a server" : "a library", !options->lose_writes_on_kill,
+                 options->defer_listing, options->shrink_reserve, options->steady_expiry,
+                 options->never_stale, (int)options->ordered, run->has_groups, is_mapped);
 }
 
-/* For half of the seeds with `kill_safe`, lets the write blocks of each lane (one of the store's
+/* For half of the seeds with shadow blocks, lets the write blocks of each lane (one of the store's
  * parallel logs) take no further record beyond 32 KiB. */
 void simoptions_shrink_cut(struct simrun *run)
 {
-    if (!run->options.kill_safe || gb_rng_mix(run->seed ^ SEED_SALT) % 2 == 0) {
+    if (run->options.lose_writes_on_kill || gb_rng_mix(run->seed ^ SEED_SALT) % 2 == 0) {
         return;
     }
     for (unsigned i = 0; i < run->store->lane_count; i++) {

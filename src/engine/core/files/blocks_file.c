@@ -1,6 +1,5 @@
 /*
- * Opens, maps and writes the file BLOCKS, which lets buffered writes survive a kill of the process
- * (the option `kill_safe`).
+ * Opens, maps and writes the file BLOCKS, which lets buffered writes survive a kill of the process.
  *
  * A store appends records to several logs, its *lanes*, and each lane collects them in buffers
  * before it writes them to the drive. The file holds a copy of each buffer, its *shadow block*,

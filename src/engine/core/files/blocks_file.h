@@ -1,6 +1,5 @@
 /*
- * Opens and writes the file BLOCKS, which lets buffered writes survive a kill of the process (the
- * option `kill_safe`).
+ * Opens and writes the file BLOCKS, which lets buffered writes survive a kill of the process.
  *
  * A store appends records to several logs, its *lanes*. Each lane collects records in buffers, its
  * *write blocks*, before it writes them to the drive. The file BLOCKS holds a copy of each write
@@ -37,7 +36,7 @@ struct gb_blocks_file {
     uint64_t old_last_saved;
 };
 
-/* Returns the size of the file, or 0 without `kill_safe`. */
+/* Returns the size of the file, or 0 with `lose_writes_on_kill`. */
 uint64_t gb_blocks_file_bytes(const struct goblin *store);
 
 /* Creates or opens the file, once the memory budget is set up (gb_budget_reserve). A failure is

@@ -43,7 +43,8 @@ struct gb_pending_list {
     uint32_t ring; /* number of entries in each lane's ring */
     _Atomic bool warned;
     struct gb_watermarks watermarks;
-    /* With the option `kill_safe`, this file saves the buffered records, and replaces the rings. */
+    /* Unless `lose_writes_on_kill` is set, this file saves the buffered records, and replaces the
+     * rings. */
     struct gb_blocks_file blocks;
 };
 

@@ -341,7 +341,7 @@ static bool grant(struct goblin *store, enum gb_budget_account use, uint64_t byt
     if (atomic_load(account) + bytes > max_bytes) {
         return false;
     }
-    if (store->options.kill_safe && account == &store->budget.read) {
+    if (!store->options.lose_writes_on_kill && account == &store->budget.read) {
         unmap_shadows_if_needed(store, bytes);
     }
     /* Incoming bytes make writers fail, so check before announcing them. A cache announces them at

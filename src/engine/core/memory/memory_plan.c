@@ -81,7 +81,7 @@ static void plan_lanes(struct gb_memory_plan *plan, const struct goblin_options 
     if (block <= page / 2) {
         plan->slabs = (unsigned)gb_min(share / page, GB_SLABS_MAX);
     }
-    if (options->kill_safe) {
+    if (!options->lose_writes_on_kill) {
         share = gb_min(share, options->size_bytes / drives / SHADOWS_PER_DRIVE);
     }
     plan->lane_blocks = (unsigned)clamp(share / options->lanes / block, 2, GB_LANE_BLOCKS_MAX);
@@ -91,7 +91,7 @@ static void plan_lanes(struct gb_memory_plan *plan, const struct goblin_options 
 
     uint64_t bytes = block * plan->lane_blocks * options->lanes;
     plan->reserves.lanes = bytes < plan->slabs * page ? gb_align_up(bytes, page) : bytes;
-    plan->shadows_bytes = options->kill_safe ? GB_BLOCK + bytes : 0;
+    plan->shadows_bytes = options->lose_writes_on_kill ? 0 : GB_BLOCK + bytes;
 }
 
 /* Sizes the change list, which names the keys of buffered writes for recovery (log/pending.h). It
@@ -103,7 +103,7 @@ static void plan_change_list(struct gb_memory_plan *plan, const struct goblin_op
     }
     uint64_t buffered = (uint64_t)plan->lane_blocks * options->write_block_bytes;
     plan->change_list_entries = (uint32_t)(buffered / SMALLEST_RECORD + 2);
-    if (options->defer_listing && !options->kill_safe) {
+    if (options->defer_listing && options->lose_writes_on_kill) {
         plan->deferred_entries = DEFERRED_MAX;
         while (plan->deferred_entries > plan->change_list_entries / 4) {
             plan->deferred_entries /= 2;
