@@ -93,6 +93,7 @@ struct gb_shadow {
 
     _Atomic uint64_t wanted; /* stored with release, under the lane's lock */
     _Atomic uint64_t saved;  /* stored with release, under the shadow blocks' lock */
+    uint64_t recorded_len;   /* the same lock: the length in the file's table */
     /* The same lock: the bytes that the write budget was charged for, and in which period. */
     uint64_t charged_bytes;
     int64_t charged_period;

@@ -82,7 +82,9 @@ static bool write_length(struct goblin *store, uint64_t entry_at, uint64_t len)
 
 /* Copies the bytes [from, to) of the block to its shadow block, and returns whether that has
  * succeeded. A kill can come between any two writes. So the length is zeroed before the entry is
- * reused, and is raised only after the bytes are in the file. */
+ * reused, and is raised only after the bytes are in the file. It includes any zeros that fill the
+ * last page, at which recovery stops. Further records in that page then need no new length, which
+ * halves the system calls if the file is not mapped. */
 static bool write_shadow(struct gb_lane *lane, unsigned block, uint64_t from, uint64_t to)
 {
     struct goblin *store = lane->store;
@@ -91,6 +93,7 @@ static bool write_shadow(struct gb_lane *lane, unsigned block, uint64_t from, ui
     uint64_t entry_at = number_in_file(lane, block) * GB_SHADOW_ENTRY;
     if (from == 0) {
         unsigned char entry[GB_SHADOW_ENTRY];
+        shadow->recorded_len = 0;
         gb_shadow_entry_encode(&shadow->entry, entry);
         if (!write_length(store, entry_at, 0) ||
             !gb_blocks_file_write(store, entry_at, entry, GB_SHADOW_LENGTH_AT)) {
@@ -100,9 +103,19 @@ static bool write_shadow(struct gb_lane *lane, unsigned block, uint64_t from, ui
     if (store->admission.day_bytes != 0) {
         charge_writeback(store, shadow, to);
     }
-    return gb_blocks_file_append(store, shadow->entry.position + from, shadow->data + from,
-                                 to - from) &&
-           write_length(store, entry_at, to);
+    const uint64_t written =
+        gb_blocks_file_append(store, shadow->entry.position + from, shadow->data + from, to - from);
+    if (written == 0) {
+        return false;
+    }
+    if (to <= shadow->recorded_len) {
+        return true;
+    }
+    if (!write_length(store, entry_at, from + written)) {
+        return false;
+    }
+    shadow->recorded_len = from + written;
+    return true;
 }
 
 bool gb_shadows_has_unsaved(const struct gb_lane *lane)

@@ -24,7 +24,7 @@
  * - A shadow block is a prefix of its write block. So it includes the records that garbage
  *   collection has moved there, to which later records may refer.
  * - In the file, a shadow block's length is zeroed before its reuse, and grows only after its bytes
- *   are stored.
+ *   are stored. It may include zeros after them, up to the end of their page.
  * - A shadow block is no longer than the cut and one record.
  * - A block with wanted bytes is neither reused nor freed until they are saved.
  *

@@ -143,6 +143,29 @@ static void failed_write__of_a_shadow_or_a_block_loses_nothing(void **state)
     }
 }
 
+/* Later rounds reuse shadow blocks that still hold the records of earlier rounds. */
+static void small_change__costs_one_write_without_a_mapping(void **state)
+{
+    struct gb_simstore *sim = create(state);
+    for (unsigned round = 0; round < 3; round++) {
+        const unsigned count = 2000 >> round;
+        struct simdisk_counts before;
+        struct simdisk_counts after;
+        simdisk_counts(sim->disk, &before);
+        for (unsigned i = 0; i < count; i++) {
+            assert_int_equal(gb_simstore_try_put(sim, i, 20, round, GOBLIN_DURABILITY_NONE),
+                             GOBLIN_OK);
+        }
+        simdisk_counts(sim->disk, &after);
+        assert_in_range(after.operations[SIMDISK_WRITE] - before.operations[SIMDISK_WRITE], count,
+                        count + count / 8);
+        reopen(sim);
+        for (unsigned i = 0; i < count; i++) {
+            gb_simstore_expect(sim, i, 20, round);
+        }
+    }
+}
+
 static void failed_completion__serves_and_keeps_the_changes(void **state)
 {
     struct gb_simstore *sim = create(state);
@@ -438,6 +461,7 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(read_only_open__sees_the_changes_and_writes_nothing),
         GB_ON_A_SIMULATED_DISK(refused_open__keeps_the_changes_for_the_next),
         GB_ON_A_SIMULATED_DISK(failed_write__of_a_shadow_or_a_block_loses_nothing),
+        GB_ON_A_SIMULATED_DISK(small_change__costs_one_write_without_a_mapping),
         GB_ON_A_SIMULATED_DISK(failed_completion__serves_and_keeps_the_changes),
         GB_ON_A_SIMULATED_DISK(failed_completion__and_a_clean_close_survive_a_power_cut),
         GB_ON_A_SIMULATED_DISK(damaged_shadow__does_not_replace_synced_records),

@@ -86,15 +86,15 @@ bool gb_blocks_file_write(struct goblin *store, uint64_t position, const void *d
     return rc == 0;
 }
 
-/* Writes bytes at the end of a shadow block, and may overwrite the rest of their last page. Returns
- * whether it has succeeded. */
-bool gb_blocks_file_append(struct goblin *store, uint64_t position, const void *data, size_t len)
+uint64_t gb_blocks_file_append(struct goblin *store, uint64_t position, const void *data,
+                               size_t len)
 {
     const uint64_t end = position + len;
     const uint64_t last_page = gb_align_down(end, GB_BLOCK);
     if (gb_io_map_is_usable(&store->pending.blocks.mapping) || last_page < position ||
         last_page == end) {
-        return gb_blocks_file_write(store, position, data, len);
+        const bool is_written = gb_blocks_file_write(store, position, data, len);
+        return is_written ? len : 0;
     }
     /* The kernel may have reclaimed the last page, and would read it from the drive unless it is
      * written whole. So that page is padded with zeros in a buffer. Short data goes into the buffer
@@ -104,9 +104,10 @@ bool gb_blocks_file_append(struct goblin *store, uint64_t position, const void *
     memcpy(padded, (const unsigned char *)data + (from - position), end - from);
     memset(padded + (end - from), 0, last_page + GB_BLOCK - end);
     if (from > position && !gb_blocks_file_write(store, position, data, from - position)) {
-        return false;
+        return 0;
     }
-    return gb_blocks_file_write(store, from, padded, last_page + GB_BLOCK - from);
+    const bool is_written = gb_blocks_file_write(store, from, padded, last_page + GB_BLOCK - from);
+    return is_written ? last_page + GB_BLOCK - position : 0;
 }
 
 /* Holds the locks of all lanes, because each lane writes through the mapping under its own lock.

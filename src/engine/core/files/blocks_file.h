@@ -48,9 +48,10 @@ void gb_blocks_file_close(struct gb_blocks_file *blocks);
  * aligned word, or reorder two writes. The caller holds `shadows.lock` of a lane. */
 bool gb_blocks_file_write(struct goblin *store, uint64_t position, const void *data, size_t len);
 
-/* Like gb_blocks_file_write, for bytes at the end of a shadow block. It may also overwrite the rest
- * of their last page. */
-bool gb_blocks_file_append(struct goblin *store, uint64_t position, const void *data, size_t len);
+/* Like gb_blocks_file_write, for bytes at the end of a shadow block. It may also fill the rest of
+ * their last page with zeros. Returns how many bytes it has written, those included, or 0. */
+uint64_t gb_blocks_file_append(struct goblin *store, uint64_t position, const void *data,
+                               size_t len);
 
 /* Unmaps the file and gives its memory back to the budget, so later writes are system calls.
  * Returns false if the file was not mapped. */
