@@ -13,6 +13,7 @@ const struct gb_engine_ops *const gb_engine_table[] = {
     &gb_engine_goblin_fixed,
     &gb_engine_goblin,
     &gb_engine_goblin_link,
+    &gb_engine_goblin_unsafe,
     &gb_engine_rocksdb,
     &gb_engine_rocksdb_bloom,
     &gb_engine_rocksdb_blob,

@@ -171,6 +171,7 @@ extern const struct gb_engine_ops gb_engine_null;
 extern const struct gb_engine_ops gb_engine_control;
 extern const struct gb_engine_ops gb_engine_goblin_fixed;
 extern const struct gb_engine_ops gb_engine_goblin_link;
+extern const struct gb_engine_ops gb_engine_goblin_unsafe;
 extern const struct gb_engine_ops gb_engine_goblin;
 extern const struct gb_engine_ops gb_engine_rocksdb;
 extern const struct gb_engine_ops gb_engine_rocksdb_bloom;

@@ -1,6 +1,7 @@
 /*
  * The Goblin object engines, which use libgoblin's public API. goblin-fixed keeps fixed heads as
  * the study did, goblin uses adaptive residency, and goblin-link also sizes heads for a link rate.
+ * Their puts survive a kill. goblin-unsafe gives that up, as RocksDB does without its log.
  */
 #include "base/explain.h"
 #include "bench/engines/engine.h"
@@ -52,8 +53,9 @@ static uint64_t goblin_disk_bytes(const struct gb_engine_config *config)
     return config->bytes + config->bytes / 16 + config->objects * ROUNDING_BYTES + SPARE_BYTES;
 }
 
+/* Opens the store with the engine's own `options`, and those that follow from `config`. */
 static int goblin_engine_open(void **engine, const struct gb_engine_config *config,
-                              enum gb_engine_phase phase, enum goblin_residency residency,
+                              enum gb_engine_phase phase, struct goblin_options options,
                               struct goblin_error *error)
 {
     struct goblin_engine *goblin = calloc(1, sizeof(*goblin));
@@ -61,7 +63,6 @@ static int goblin_engine_open(void **engine, const struct gb_engine_config *conf
         gb_explain_set(error, "out of memory");
         return -ENOMEM;
     }
-    struct goblin_options options = GOBLIN_OPTIONS_INIT;
     options.create = phase == GB_ENGINE_POPULATE;
     if (options.create) {
         options.size_bytes = config->disk_bytes ? config->disk_bytes : goblin_disk_bytes(config);
@@ -69,9 +70,8 @@ static int goblin_engine_open(void **engine, const struct gb_engine_config *conf
     options.mode = config->keeps_all ? GOBLIN_MODE_STORE : GOBLIN_MODE_CACHE;
     options.lanes = options.create ? config->workers : 0;
     options.memory_bytes = config->memory_bytes;
-    options.residency = residency;
     options.first_chunk_bytes = (uint32_t)config->first_chunk_bytes;
-    if (residency == GOBLIN_RESIDENCY_ADAPTIVE) {
+    if (options.residency == GOBLIN_RESIDENCY_ADAPTIVE) {
         options.head_bytes = (uint32_t)config->min_head_bytes;
         options.link_rate_bps = config->link_rate_bps < LINK_MIN_BPS ? 0 : config->link_rate_bps;
     }
@@ -93,13 +93,15 @@ static int goblin_engine_open(void **engine, const struct gb_engine_config *conf
 static int goblin_fixed_open(void **engine, const struct gb_engine_config *config,
                              enum gb_engine_phase phase, struct goblin_error *error)
 {
-    return goblin_engine_open(engine, config, phase, GOBLIN_RESIDENCY_FIXED, error);
+    const struct goblin_options options = {.residency = GOBLIN_RESIDENCY_FIXED};
+    return goblin_engine_open(engine, config, phase, options, error);
 }
 
 static int goblin_link_open(void **engine, const struct gb_engine_config *config,
                             enum gb_engine_phase phase, struct goblin_error *error)
 {
-    return goblin_engine_open(engine, config, phase, GOBLIN_RESIDENCY_ADAPTIVE, error);
+    const struct goblin_options options = {.residency = GOBLIN_RESIDENCY_ADAPTIVE};
+    return goblin_engine_open(engine, config, phase, options, error);
 }
 
 static int goblin_adaptive_open(void **engine, const struct gb_engine_config *config,
@@ -108,6 +110,15 @@ static int goblin_adaptive_open(void **engine, const struct gb_engine_config *co
     struct gb_engine_config without_link = *config;
     without_link.link_rate_bps = 0;
     return goblin_link_open(engine, &without_link, phase, error);
+}
+
+static int goblin_unsafe_open(void **engine, const struct gb_engine_config *config,
+                              enum gb_engine_phase phase, struct goblin_error *error)
+{
+    const struct goblin_options options = {.lose_writes_on_kill = true};
+    struct gb_engine_config without_link = *config;
+    without_link.link_rate_bps = 0;
+    return goblin_engine_open(engine, &without_link, phase, options, error);
 }
 
 /* Writes a large value through a streaming writer, GB_ENGINE_PIECE_BYTES at a time. */
@@ -242,5 +253,11 @@ const struct gb_engine_ops gb_engine_goblin_link = {
     .name = "goblin-link",
     .describe = "adaptive residency that is told the study's --link-rate",
     .open = goblin_link_open,
+    GOBLIN_OPERATIONS,
+};
+const struct gb_engine_ops gb_engine_goblin_unsafe = {
+    .name = "goblin-unsafe",
+    .describe = "goblin with lose_writes_on_kill, like RocksDB without its log",
+    .open = goblin_unsafe_open,
     GOBLIN_OPERATIONS,
 };

@@ -104,6 +104,7 @@ const struct gb_kv_ops *gb_kv_find(const char *name, size_t len);
 
 extern const struct gb_kv_ops gb_kv_goblin;
 extern const struct gb_kv_ops gb_kv_goblin_packed;
+extern const struct gb_kv_ops gb_kv_goblin_unsafe;
 extern const struct gb_kv_ops gb_kv_rocksdb;
 extern const struct gb_kv_ops gb_kv_rocksdb_tuned;
 extern const struct gb_kv_ops gb_kv_leveldb;

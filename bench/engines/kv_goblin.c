@@ -77,15 +77,15 @@ static int kv_close(void *engine)
     return rc;
 }
 
-static int open_with_index(void **engine, const struct gb_kv_config *config,
-                           enum goblin_index index, struct goblin_error *error)
+/* Opens the store with the engine's own `options`, and those that follow from `config`. */
+static int open_store(void **engine, const struct gb_kv_config *config,
+                      struct goblin_options options, struct goblin_error *error)
 {
     struct goblin_kv *goblin = calloc(1, sizeof(*goblin));
     if (!goblin) {
         gb_explain_set(error, "out of memory");
         return -ENOMEM;
     }
-    struct goblin_options options = GOBLIN_OPTIONS_INIT;
     options.create = config->create;
     if (config->create) {
         uint64_t record = config->key_bytes + config->value_bytes + RECORD_BYTES;
@@ -95,7 +95,6 @@ static int open_with_index(void **engine, const struct gb_kv_config *config,
     options.lanes = config->create && config->threads < LANES_DEFAULT ? config->threads : 0;
     options.mode = GOBLIN_MODE_STORE;
     options.memory_bytes = config->memory_bytes;
-    options.index = index;
     options.ordered = GOBLIN_ORDERED_ALWAYS;
     options.caching = config->direct ? GOBLIN_CACHING_DIRECT : GOBLIN_CACHING_BUFFERED;
     if (config->value_bytes <= SMALL_CHUNK_BYTES / 2) {
@@ -118,13 +117,24 @@ static int open_with_index(void **engine, const struct gb_kv_config *config,
 static int kv_open_hashed(void **engine, const struct gb_kv_config *config,
                           struct goblin_error *error)
 {
-    return open_with_index(engine, config, GOBLIN_INDEX_HASHED, error);
+    const struct goblin_options options = {.index = GOBLIN_INDEX_HASHED};
+    return open_store(engine, config, options, error);
+}
+
+static int kv_open_unsafe(void **engine, const struct gb_kv_config *config,
+                          struct goblin_error *error)
+{
+    /* RocksDB has no log while it is loading, and has one in all other steps. */
+    const struct goblin_options options = {.index = GOBLIN_INDEX_HASHED,
+                                           .lose_writes_on_kill = config->loading};
+    return open_store(engine, config, options, error);
 }
 
 static int kv_open_packed(void **engine, const struct gb_kv_config *config,
                           struct goblin_error *error)
 {
-    return open_with_index(engine, config, GOBLIN_INDEX_PACKED, error);
+    const struct goblin_options options = {.index = GOBLIN_INDEX_PACKED};
+    return open_store(engine, config, options, error);
 }
 
 static void kv_detach(void *arg)
@@ -379,34 +389,28 @@ static void kv_version(void *engine, char *text, size_t text_len)
     snprintf(text, text_len, "%s", GOBLIN_VERSION);
 }
 
+#define GOBLIN_OPERATIONS                                                                          \
+    .direct = true, .close = kv_close, .attach = kv_attach, .detach = kv_detach, .put = kv_put,    \
+    .get = kv_get, .multiget = kv_multiget, .scan = kv_scan, .settle = kv_settle,                  \
+    .version = kv_version
+
 const struct gb_kv_ops gb_kv_goblin = {
     .name = "goblin",
     .describe = "libgoblin as a store: every key and header in RAM, values as far as they fit",
-    .direct = true,
     .open = kv_open_hashed,
-    .close = kv_close,
-    .attach = kv_attach,
-    .detach = kv_detach,
-    .put = kv_put,
-    .get = kv_get,
-    .multiget = kv_multiget,
-    .scan = kv_scan,
-    .settle = kv_settle,
-    .version = kv_version,
+    GOBLIN_OPERATIONS,
 };
 
 const struct gb_kv_ops gb_kv_goblin_packed = {
     .name = "goblin-packed",
     .describe = "the same with the packed index, which needs less RAM for each key",
-    .direct = true,
     .open = kv_open_packed,
-    .close = kv_close,
-    .attach = kv_attach,
-    .detach = kv_detach,
-    .put = kv_put,
-    .get = kv_get,
-    .multiget = kv_multiget,
-    .scan = kv_scan,
-    .settle = kv_settle,
-    .version = kv_version,
+    GOBLIN_OPERATIONS,
+};
+
+const struct gb_kv_ops gb_kv_goblin_unsafe = {
+    .name = "goblin-unsafe",
+    .describe = "goblin with lose_writes_on_kill in fillseq, where RocksDB has no log",
+    .open = kv_open_unsafe,
+    GOBLIN_OPERATIONS,
 };

@@ -70,6 +70,8 @@ holds kv.json '"old_release"'
 
 kv --workload iodir --steps fillseq,fwdrangeww --engines goblin-packed >out 2>err || fail "$(cat err)"
 [ "$(rows goblin-packed)" -eq 2 ] || fail "goblin-packed has $(rows goblin-packed) rows, not 2"
+kv --workload iodir --steps fillseq,readww --engines goblin-unsafe >out 2>err || fail "$(cat err)"
+[ "$(rows goblin-unsafe)" -eq 2 ] || fail "goblin-unsafe has $(rows goblin-unsafe) rows, not 2"
 
 # ---- every step ----------------------------------------------------------------------------------
 steps=fillrandom,$("$GOBLIN_BENCH" kv --help | sed -n '/^Steps:/,/^$/s/^  \([a-z]*\) .*/\1/p' |
