@@ -18,4 +18,8 @@
 int gb_store_load(struct goblin **out, const struct goblin_options *options, struct gb_io *io,
                   struct goblin_error *error);
 
+/* Does what goblin_open does, except that it does not look for an interrupted resize. */
+int gb_store_start(struct goblin **out, const struct goblin_options *options,
+                   struct goblin_error *error);
+
 #endif

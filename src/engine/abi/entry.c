@@ -4,6 +4,7 @@
  * itself.
  */
 #include "engine/check/check.h"
+#include "engine/open.h"
 #include "engine/resize/resize.h"
 
 int goblin_open(struct goblin **out, const struct goblin_options *options,

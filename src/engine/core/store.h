@@ -12,9 +12,7 @@
 
 #include <goblin/batch.h>
 #include <goblin/eviction.h>
-#include <goblin/goblin.h>
 #include <goblin/hit_ratio.h>
-#include <goblin/reader.h>
 #include <goblin/scan.h>
 #include <goblin/stats.h>
 #include <goblin/writer.h>
@@ -233,10 +231,7 @@ static inline int gb_check_key(struct goblin_slice key)
                                                 enum goblin_log_level level, const char *format,
                                                 ...);
 
-/* Does what goblin_open does, except that it does not look for an interrupted resize. */
-int gb_store_start(struct goblin **out, const struct goblin_options *options,
-                   struct goblin_error *error);
-/* Does the same on the given I/O backend and without background threads (maintenance.h).
+/* Like goblin_open, on the given I/O backend and without background threads (maintenance.h).
  * Owns: io, on success and on failure. */
 int gb_store_open(struct goblin **out, const struct goblin_options *options, struct gb_io *io,
                   struct goblin_error *error);

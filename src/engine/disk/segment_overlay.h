@@ -2,9 +2,10 @@
  * A segment's *overlay*: bytes that belong in a segment, one of the files of the log, but have not
  * been written to it.
  *
- * A killed process leaves copies of its write buffers in the file BLOCKS. The next open must read those records before it may write anything, and a read-only open
- * never writes. So it keeps them in RAM as overlays (recovery/completion.h), and the segment reader
- * (segment_reader.h) shows them in place of the file's bytes.
+ * A killed process leaves copies of its write buffers in the file BLOCKS. The next open must read
+ * those records before it may write anything, and a read-only open never writes. So it keeps them
+ * in RAM as overlays (recovery/completion.h), and the segment reader (segment_reader.h) shows them
+ * in place of the file's bytes.
  *
  * Threads: the open builds an overlay, which is then constant until the segment is reused.
  */

@@ -11,8 +11,8 @@
  * drops the keys whose saved change is missing from the log (recovery/unwritten.h). A ring has an
  * entry for every record that the lane's write blocks can hold. Writing to the file can block, so
  * with `defer_listing` an event loop queues its entries in memory and writes them later. The list
- * is used only with `lose_writes_on_kill`; by default the records themselves are saved (shadows.h). If the file cannot be written,
- * changes wait for the drive (write_through.h).
+ * is used only with `lose_writes_on_kill`; by default the records themselves are saved (shadows.h).
+ * If the file cannot be written, changes wait for the drive (write_through.h).
  *
  * An ordered change (order.h) is lost with its predecessor, which may stay buffered in another lane
  * long after the change's own entry has been overwritten. So its record is marked as *listed*.

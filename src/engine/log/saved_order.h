@@ -1,7 +1,8 @@
 /*
  * Records which ordered changes a kill of the process cannot have lost. An *ordered change*
  * (order.h) survives a crash only together with the ordered change before it, its *predecessor*.
- * This module is used when buffered records are saved in *shadow blocks* in the file BLOCKS (shadows.h).
+ * This module is used when buffered records are saved in *shadow blocks* in the file BLOCKS
+ * (shadows.h).
  *
  * Problem: Recovery rejects an ordered change whose predecessor is missing. But after a kill, a
  * record can also be missing because it is damaged. That must cost only this record, and not the

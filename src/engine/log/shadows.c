@@ -1,8 +1,9 @@
 /*
- * Copies buffered records to the file BLOCKS, so that they survive a kill of the process: the page cache keeps the file's bytes without any sync. Each lane, an append
- * stream of the log, collects records in a few *write blocks* in memory, and each write block has a
- * copy in the file, its *shadow block*. The file begins with a table that has an entry for each
- * shadow block, with its length and its place in the log.
+ * Copies buffered records to the file BLOCKS, so that they survive a kill of the process: the page
+ * cache keeps the file's bytes without any sync. Each lane, an append stream of the log, collects
+ * records in a few *write blocks* in memory, and each write block has a copy in the file, its
+ * *shadow block*. The file begins with a table that has an entry for each shadow block, with its
+ * length and its place in the log.
  *
  * Two byte counters of each shadow block track the copying. A change advances `wanted` under the
  * lane's lock, and any thread may then *save* the new bytes, that is, copy them and advance

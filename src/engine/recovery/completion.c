@@ -1,7 +1,7 @@
 /*
- * Restores the records that were still buffered when the process was killed. Each write buffer has a copy in the file BLOCKS, its *shadow block*. A table at the
- * start of BLOCKS shows where in which *segment*, or file of the log, each one belongs. An open
- * takes three steps:
+ * Restores the records that were still buffered when the process was killed. Each write buffer has
+ * a copy in the file BLOCKS, its *shadow block*. A table at the start of BLOCKS shows where in
+ * which *segment*, or file of the log, each one belongs. An open takes three steps:
  *
  * 1. gb_completion_load reads each shadow block into a range of its segment's *overlay*: bytes in
  * memory that reads see in place of those in the file. Only records with correct checksums are

@@ -1,4 +1,4 @@
-/* Bindings that were written for other releases: their structs are shorter or longer than the library's. */
+/* Bindings for other releases: their structs are shorter or longer than the library's. */
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>

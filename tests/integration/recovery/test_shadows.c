@@ -5,8 +5,8 @@
  * default, the store also *saves* them: it copies them to a *shadow block* in the file BLOCKS.
  * The next writable open *completes* the log from the shadow blocks, and a read-only open reads
  * them in place. With `defer_listing`, a change with `nowait` is saved only later, by
- * goblin_list_changes. A store with `lose_writes_on_kill` can instead note the changed keys in the file
- * PENDING, so that recovery drops their old values.
+ * goblin_list_changes. A store with `lose_writes_on_kill` can instead note the changed keys in the
+ * file PENDING, so that recovery drops their old values.
  *
  * The tests kill stores on the simulated disk, also after failed writes, damage, and the loss of a
  * drive.

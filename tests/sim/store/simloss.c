@@ -6,8 +6,8 @@
  * docs/reference/durability.md gives:
  * - its object was reported as evicted, or was evicted by the open, which counts that;
  * - its value was in RAM only when the store ended;
- * - with `lose_writes_on_kill`, a crash lost its latest change, and `crash_dropped` counts the older
- *   object.
+ * - with `lose_writes_on_kill`, a crash lost its latest change, and `crash_dropped` counts the
+ *   older object.
  */
 #include <goblin/stats.h>
 
