@@ -179,9 +179,7 @@ static const struct gb_backend_ops local_ops = {
 void gb_backend_open_spool(struct gb_backend *backend, struct goblin *store, const char *dir,
                            struct gb_log *log)
 {
-    struct goblin_stats stats;
-    goblin_stats(store, &stats);
-    int rc = gb_spool_open(&backend->spool, dir, stats.disk_bytes / 4);
+    int rc = gb_spool_open(&backend->spool, dir, store);
     if (rc < 0 && log != NULL) {
         const struct gb_log_field fields[] = {
             GB_LOG_TEXT("directory", dir), GB_LOG_TEXT("error", strerror(-rc)),

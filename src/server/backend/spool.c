@@ -3,16 +3,33 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/magic.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/vfs.h>
 #include <unistd.h>
+
+#include <goblin/goblin.h>
+#include <goblin/stats.h>
 
 #include "base/bits.h"
 #include "base/tempfile.h"
+#include "server/util/shares.h"
 
 #define SLOT_BYTES GB_MIB
 
-int gb_spool_open(struct gb_spool *spool, const char *dir, uint64_t max_bytes)
+/* A file in RAM grows by whole pages, and no common page is larger than this. */
+static constexpr uint64_t LOAN_STEP_BYTES = 64 * GB_KIB;
+static constexpr uint64_t LOAN_STEPS_MAX = 0xffffff; /* what gb_spooled.loan_steps holds */
+
+static bool is_in_ram(int fd)
+{
+    struct statfs system;
+    return fstatfs(fd, &system) == 0 &&
+           (system.f_type == TMPFS_MAGIC || system.f_type == RAMFS_MAGIC);
+}
+
+int gb_spool_open(struct gb_spool *spool, const char *dir, struct goblin *store)
 {
     if (dir != NULL) {
         gb_tempfile_remove_leftovers(dir);
@@ -21,7 +38,17 @@ int gb_spool_open(struct gb_spool *spool, const char *dir, uint64_t max_bytes)
     if (dir != NULL) {
         fd = gb_tempfile_open(dir);
     }
-    *spool = (struct gb_spool){.fd = fd >= 0 ? fd : -1, .max_bytes = fd >= 0 ? max_bytes : 0};
+    *spool = (struct gb_spool){.fd = -1};
+    if (fd >= 0) {
+        struct goblin_stats stats;
+        goblin_stats(store, &stats);
+        spool->fd = fd;
+        spool->max_bytes = stats.disk_bytes / 4;
+        spool->lender = is_in_ram(fd) ? store : nullptr;
+        spool->loan_max_bytes =
+            gb_min(gb_shares_part(GB_SHARE_TXN_MEMORY, stats.memory_budget_bytes),
+                   LOAN_STEPS_MAX * LOAN_STEP_BYTES);
+    }
     (void)pthread_mutex_init(&spool->lock, NULL);
     return dir != NULL && fd < 0 ? fd : 0;
 }
@@ -98,6 +125,36 @@ static bool reserve(struct gb_spool *spool, struct gb_spooled *bytes, enum gb_sp
     return fits;
 }
 
+/* Borrows the memory for `len` more bytes of an upload, if the file is in RAM. Returns false if
+ * that is refused. */
+static bool borrow_memory(struct gb_spool *spool, struct gb_spooled *bytes, size_t len)
+{
+    const uint64_t steps = gb_align_up(bytes->len + len, LOAN_STEP_BYTES) / LOAN_STEP_BYTES;
+    if (spool->lender == nullptr || steps <= bytes->loan_steps) {
+        return true;
+    }
+    const uint64_t more = (steps - bytes->loan_steps) * LOAN_STEP_BYTES;
+    const uint64_t before =
+        atomic_fetch_add_explicit(&spool->loan_bytes, more, memory_order_relaxed);
+    if (before + more > spool->loan_max_bytes || goblin_borrow_memory(spool->lender, more) < 0) {
+        atomic_fetch_sub_explicit(&spool->loan_bytes, more, memory_order_relaxed);
+        return false;
+    }
+    bytes->loan_steps = steps & LOAN_STEPS_MAX;
+    return true;
+}
+
+/* Returns the memory of an upload's first `count` slots to the store. */
+static void return_memory(struct gb_spool *spool, struct gb_spooled *bytes, uint32_t count)
+{
+    const uint64_t freed = gb_min(bytes->loan_steps * LOAN_STEP_BYTES, count * SLOT_BYTES);
+    if (freed > 0) {
+        goblin_return_memory(spool->lender, freed);
+        atomic_fetch_sub_explicit(&spool->loan_bytes, freed, memory_order_relaxed);
+        bytes->loan_steps = (bytes->loan_steps - freed / LOAN_STEP_BYTES) & LOAN_STEPS_MAX;
+    }
+}
+
 /* Translates an offset in an upload to an offset in the file. */
 static off_t file_offset(const struct gb_spooled *bytes, uint64_t offset)
 {
@@ -108,6 +165,22 @@ static off_t file_offset(const struct gb_spooled *bytes, uint64_t offset)
 static size_t within_slot(uint64_t offset, size_t len)
 {
     return (size_t)gb_min(len, SLOT_BYTES - offset % SLOT_BYTES);
+}
+
+/* Writes data after the end of an upload, which has the slots for it. */
+static bool write_slots(const struct gb_spool *spool, const struct gb_spooled *bytes,
+                        const void *data, size_t len)
+{
+    for (size_t done = 0; done < len;) {
+        uint64_t at = bytes->len + done;
+        ssize_t n = pwrite(spool->fd, (const char *)data + done, within_slot(at, len - done),
+                           file_offset(bytes, at));
+        if (n <= 0) {
+            return false;
+        }
+        done += (size_t)n;
+    }
+    return true;
 }
 
 bool gb_spool_append(struct gb_spool *spool, struct gb_spooled *bytes, const void *data, size_t len)
@@ -121,18 +194,17 @@ int gb_spool_append_as(struct gb_spool *spool, struct gb_spooled *bytes, enum gb
     if (!reserve(spool, bytes, use, len)) {
         return -ENOBUFS;
     }
-    for (size_t done = 0; done < len;) {
-        uint64_t at = bytes->len + done;
-        ssize_t n = pwrite(spool->fd, (const char *)data + done, within_slot(at, len - done),
-                           file_offset(bytes, at));
-        atomic_store_explicit(&spool->is_failing, n <= 0, memory_order_relaxed);
-        if (n <= 0) {
-            (void)pthread_mutex_lock(&spool->lock);
-            spool->used_bytes[bytes->use] -= len;
-            (void)pthread_mutex_unlock(&spool->lock);
-            return -EIO;
-        }
-        done += (size_t)n;
+    if (len == 0) {
+        return 0;
+    }
+    const bool is_written =
+        borrow_memory(spool, bytes, len) && write_slots(spool, bytes, data, len);
+    atomic_store_explicit(&spool->is_failing, !is_written, memory_order_relaxed);
+    if (!is_written) {
+        (void)pthread_mutex_lock(&spool->lock);
+        spool->used_bytes[bytes->use] -= len;
+        (void)pthread_mutex_unlock(&spool->lock);
+        return -EIO;
     }
     bytes->len += len;
     return 0;
@@ -204,6 +276,7 @@ static void free_slots(struct gb_spool *spool, struct gb_spooled *bytes, uint32_
     }
     spool->used_bytes[bytes->use] -= len;
     (void)pthread_mutex_unlock(&spool->lock);
+    return_memory(spool, bytes, count);
     bytes->count -= count;
     bytes->len -= len;
     memmove(bytes->slots, bytes->slots + count, bytes->count * sizeof(*bytes->slots));

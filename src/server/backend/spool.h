@@ -6,6 +6,10 @@
  * of uploads share one descriptor. A freed slot becomes a hole in the file again. Where there are
  * no holes, as on FUSE, the file is shortened instead.
  *
+ * On tmpfs the file is memory, which the kernel cannot reclaim. The spool then borrows its bytes
+ * from the store's memory budget. If the store cannot spare them, or they exceed a quarter of it,
+ * a write fails as on a full file system.
+ *
  * Threads: any, but only one at a time for each gb_spooled. Blocks: on file I/O.
  */
 #ifndef GB_SERVER_SPOOL_H
@@ -16,8 +20,10 @@
 #include <stddef.h>
 #include <stdint.h>
 
+struct goblin;
+
 /* The uses of the spool. Each has its own limit, so that one long value leaves space to others. */
-enum gb_spool_use {
+enum gb_spool_use : uint8_t {
     GB_SPOOL_WAITING,  /* up to max_bytes */
     GB_SPOOL_OVERFLOW, /* values that may be too long for the store; up to twice as much */
     GB_SPOOL_FINISHER, /* one of those, when they have used up their space; as much again */
@@ -30,8 +36,11 @@ struct gb_spool {
     int fd; /* -1: there is no spool */
     /* A quarter of the store; 0 if there is no spool. */
     uint64_t max_bytes;
-    _Atomic bool is_failing; /* the last write has failed, as on a full file system */
-    pthread_mutex_t lock;    /* guards the following members; a leaf lock */
+    struct goblin *lender; /* the store, if the file is in RAM; otherwise nullptr */
+    uint64_t loan_max_bytes;
+    _Atomic uint64_t loan_bytes; /* of all uploads; relaxed, because it guards no other data */
+    _Atomic bool is_failing;     /* the last write has failed, as on a full file system */
+    pthread_mutex_t lock;        /* guards the following members; a leaf lock */
     uint64_t used_bytes[GB_SPOOL_USES];
     uint32_t slot_count;
     uint32_t free_count;
@@ -44,12 +53,15 @@ struct gb_spooled {
     uint32_t *slots;
     uint32_t count;
     enum gb_spool_use use;
+    /* The memory borrowed for what was written to its slots, in steps (spool.c). It is so narrow
+     * because this struct is part of every command's reservation. */
+    uint32_t loan_steps : 24;
     uint64_t len;
 };
 
-/* Creates the spool's file in `dir`. If `dir` is NULL or the file cannot be created, the spool
- * refuses all bytes. Returns 0, or the negative errno of the creation. */
-int gb_spool_open(struct gb_spool *spool, const char *dir, uint64_t max_bytes);
+/* Creates the file in `dir` for the spool of `store`. If `dir` is NULL or the file cannot be
+ * created, the spool refuses all bytes. Returns 0, or the negative errno of the creation. */
+int gb_spool_open(struct gb_spool *spool, const char *dir, struct goblin *store);
 void gb_spool_close(struct gb_spool *spool);
 
 /* Appends data to an upload. Returns false if there is no space or the write failed; the upload's

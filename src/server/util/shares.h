@@ -56,7 +56,7 @@ enum gb_share_base {
     X(PIECE, SPARE, 1, 16)      /* an unsent piece of a response */                                \
     X(HOT_COPY, SPARE, 1, 2)    /* a copy for sendfile */                                          \
     X(TXN, LARGEST, 3, 4)       /* a transaction, also of the present budget */                    \
-    X(TXN_MEMORY, MEMORY, 1, 4) /* and of all memory */                                            \
+    X(TXN_MEMORY, MEMORY, 1, 4) /* and of all memory; a spool in RAM too */                        \
     /* Work for an origin (docs/adr/0054). */                                                      \
     X(ORIGIN, BUDGET, 1, 2)           /* the next two together */                                  \
     X(ORIGIN_CLIENTS, BUDGET, 3, 8)   /* requests that need the origin */                          \

@@ -84,7 +84,7 @@ class Origin(http.server.ThreadingHTTPServer):
 class Rig(unittest.TestCase):
     """One server for each class; every test uses paths of its own."""
     mode, base, more = "--proxy", "", ()
-    size_option = "256M"
+    size_option, memory_option = "256M", "64M"
     wrapper = ()  # a command that executes the server
     until = staticmethod(until)
 
@@ -100,7 +100,7 @@ class Rig(unittest.TestCase):
     @classmethod
     def start(cls, *more):
         cls.server = Server.serve(
-            cls.work, "--store", cls.work + "/store", "--store-size", cls.size_option, "--memory", "64M",
+            cls.work, "--store", cls.work + "/store", "--store-size", cls.size_option, "--memory", cls.memory_option,
             "--http", "127.0.0.1:0", cls.mode, cls.there + cls.base, *more, prefix=cls.wrapper, patience_s=FOREVER)
         cls.ports = cls.server.all_ports
 

@@ -110,6 +110,12 @@ class Spooling(Rig):
         (path,) = filter(is_spool, glob.glob(f"/proc/{self.server.pid}/fd/*"))
         return os.stat(path)
 
+    def await_standstill(self):
+        before = None
+        while before != (before := self.metric("server_origin_bytes_total")):
+            time.sleep(0.3)
+        return before
+
     def turn_over(self, pace=lambda: None):
         for number in range(64):
             self.poll(f"/other/{self.id()}/{number}")
@@ -376,12 +382,6 @@ class FullFileSystem(Spooling):
         super().start(*more)
         resource.prlimit(cls.server.pid, resource.RLIMIT_FSIZE, (4 * MIB, 4 * MIB))
 
-    def await_standstill(self):
-        before = None
-        while before != (before := self.metric("server_origin_bytes_total")):
-            time.sleep(0.3)
-        return before
-
     def expect_steady_pace(self, response, step, copies):
         """Each step that the client reads lets the origin send more."""
         received = bytearray()
@@ -409,7 +409,7 @@ class FullFileSystem(Spooling):
 @unittest.skipIf(subprocess.run(["unshare", "-rm", "true"], check=False).returncode, "no namespaces")
 class SmallFileSystem(Spooling):
     """The store fills all but 16 MiB of its file system, once it has allocated its files."""
-    size_option = "64M"
+    size_option, memory_option = "64M", "512M"  # so that the spool may have more memory than space
 
     @classmethod
     def start(cls, *more):
@@ -427,6 +427,61 @@ class SmallFileSystem(Spooling):
         self.assertEqual(self.metric("objects"), 8)
         for response in responses:
             self.expect_body(response)
+
+
+@unittest.skipIf(subprocess.run(["unshare", "-rm", "true"], check=False).returncode, "no namespaces")
+class InMemory(Spooling):
+    """On tmpfs the spool is memory. It borrows that from the store, and at most a quarter of the 64 MiB."""
+    more, size_option = (*PATIENT, "--redis", "127.0.0.1:0"), "256M"
+
+    @classmethod
+    def start(cls, *more):
+        os.mkdir(cls.work + "/store")
+        cls.wrapper = "unshare", "-rm", "sh", "-c", 'mount -t tmpfs none "$0" && exec "$@"', cls.work + "/store"
+        super().start(*more)
+        cls.ports = [port for port in cls.ports if port != cls.server.ports["redis"]]
+
+    def spool_bytes(self):
+        return self.spool_file().st_blocks * 512
+
+    def expect_within_budget(self):
+        self.assertGreater(self.spool_bytes(), 8 * MIB)
+        self.assertLessEqual(self.spool_bytes(), 16 * MIB)
+        self.assertGreaterEqual(self.metric("memory_other_bytes"), self.spool_bytes())
+
+    def tearDown(self):
+        self.until(lambda: self.spool_bytes() == 0, "the spool to be empty")
+        self.until(lambda: self.metric("memory_other_bytes") < 8 * MIB, "the memory to be returned")
+
+    def test_paused_downloads(self):
+        responses = [self.pause("private") for _ in range(3)]
+        self.until(lambda: self.spool_bytes() > 8 * MIB, "the spool to be used")
+        self.await_standstill()
+        self.expect_within_budget()
+        for response in responses:
+            self.expect_body(response)
+
+    def test_a_paused_upload(self):
+        client = self.begin_upload(f"Content-Length: {len(BODY)}")
+        client.sendall(BODY[:-1])
+        self.until(lambda: self.seen, "the upload to go on at the client's pace")
+        client.sendall(BODY[-1:])
+        self.expect_reply(client, b"same")
+
+    def test_a_long_redis_transaction(self):
+        def queue(count):
+            with socket.create_connection(("127.0.0.1", self.server.ports["redis"]), 120) as client:
+                replies = client.makefile("rb")
+                client.sendall(b"MULTI\r\n")
+                replies.readline()
+                for _ in range(count):
+                    client.sendall(b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$65536\r\n%s\r\n" % BODY[:65536])
+                    reply = replies.readline()
+                    if reply != b"+QUEUED\r\n":
+                        return reply[:4]
+                return self.expect_within_budget()
+        self.assertIsNone(queue(176))
+        self.assertEqual(queue(400), b"-OOM")
 
 
 class Off(Spooling):
