@@ -49,7 +49,15 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     enum gb_cache_use use = gb_cache_control_use(&response, &request, 1200);
     GB_ASSERT(use != GB_CACHE_BEHIND || age >= lifetime);
     GB_ASSERT(!response.control.must_revalidate || use != GB_CACHE_FRESH || age < lifetime);
-    (void)gb_cache_control_use_on_error(&response, &request, 1200);
+    /* No request gets a response that one without directives would not get. */
+    struct gb_cache_control none;
+    gb_cache_control_init(&none);
+    GB_ASSERT(use >= GB_CACHE_VALIDATE ||
+              gb_cache_control_use(&response, &none, 1200) < GB_CACHE_VALIDATE);
+    GB_ASSERT(!gb_cache_control_use_on_error(&response, &request, 1200) ||
+              gb_cache_control_use_on_error(&response, &none, 1200));
+    GB_ASSERT(!gb_cache_control_use_offline(&response, &request, 1200) ||
+              gb_cache_control_use_offline(&response, &none, 1200));
 
     static char key[4096];
     const struct gb_http_text vary = take_line(&rest);

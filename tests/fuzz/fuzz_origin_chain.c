@@ -53,7 +53,7 @@ static void check_redirect(const struct gb_origin_head *merged,
         GB_ASSERT(!control->no_store && !control->is_private && !redirect->sets_cookie);
         GB_ASSERT(!redirect->cache.vary_all && (merged->varies || !redirect->varies));
     }
-    if (!gb_cache_control_is_heuristic(&redirect->cache)) {
+    if (!gb_cache_control_lacks_lifetime(&redirect->cache)) {
         check_use(&merged->cache, &redirect->cache, request);
     }
 }

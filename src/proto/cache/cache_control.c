@@ -14,7 +14,6 @@ void gb_cache_control_init(struct gb_cache_control *control)
     *control = (struct gb_cache_control){
         .max_age_s = GB_CACHE_CONTROL_ABSENT,
         .s_maxage_s = GB_CACHE_CONTROL_ABSENT,
-        .max_stale_s = GB_CACHE_CONTROL_ABSENT,
         .min_fresh_s = GB_CACHE_CONTROL_ABSENT,
         .stale_if_error_s = GB_CACHE_CONTROL_ABSENT,
         .stale_while_revalidate_s = GB_CACHE_CONTROL_ABSENT,
@@ -76,7 +75,6 @@ static void add_directive(struct gb_cache_control *control, struct gb_http_text 
     } ages[] = {
         {GB_HTTP_TEXT("max-age"), &control->max_age_s},
         {GB_HTTP_TEXT("s-maxage"), &control->s_maxage_s},
-        {GB_HTTP_TEXT("max-stale"), &control->max_stale_s},
         {GB_HTTP_TEXT("min-fresh"), &control->min_fresh_s},
         {GB_HTTP_TEXT("stale-if-error"), &control->stale_if_error_s},
         {GB_HTTP_TEXT("stale-while-revalidate"), &control->stale_while_revalidate_s},
@@ -84,9 +82,7 @@ static void add_directive(struct gb_cache_control *control, struct gb_http_text 
     gb_cache_control_set_flag(control, name, true);
     for (size_t i = 0; i < GB_ARRAY_LEN(ages); i++) {
         if (gb_http_text_same_name(name, ages[i].name)) {
-            /* max-stale without a value accepts any staleness. */
-            bool unlimited = value.at == NULL && ages[i].field == &control->max_stale_s;
-            set_seconds(ages[i].field, unlimited ? GB_HTTP_TEXT("2147483648") : value);
+            set_seconds(ages[i].field, value);
         }
     }
 }
@@ -152,12 +148,18 @@ static bool is_cacheable_by_default(int status)
     return false;
 }
 
-bool gb_cache_control_is_heuristic(const struct gb_cache_response *response)
+bool gb_cache_control_lacks_lifetime(const struct gb_cache_response *response)
 {
     const struct gb_cache_control *control = &response->control;
     return !control->no_cache && control->max_age_s == GB_CACHE_CONTROL_ABSENT &&
            control->s_maxage_s == GB_CACHE_CONTROL_ABSENT &&
            response->expires_s == GB_CACHE_CONTROL_ABSENT;
+}
+
+bool gb_cache_control_allows_guess(const struct gb_cache_response *response)
+{
+    return response->modified_s != GB_CACHE_CONTROL_ABSENT &&
+           (response->control.is_public || is_cacheable_by_default(response->status));
 }
 
 bool gb_cache_control_may_store(const struct gb_cache_response *response,
@@ -174,7 +176,7 @@ bool gb_cache_control_may_store(const struct gb_cache_response *response,
     if (control->must_understand ? !understood : control->no_store) {
         return false;
     }
-    if (response->with_cookie && gb_cache_control_is_heuristic(response)) {
+    if (response->with_cookie && gb_cache_control_lacks_lifetime(response)) {
         return false;
     }
     if (response->authorized && !control->is_public && !control->must_revalidate &&
@@ -209,15 +211,7 @@ int64_t gb_cache_control_lifetime(const struct gb_cache_response *response)
     if (response->expires_s != GB_CACHE_CONTROL_ABSENT) {
         return not_negative(response->expires_s - date_of(response));
     }
-    if (response->assumed_lifetime_s > 0) {
-        return response->assumed_lifetime_s;
-    }
-    if (response->modified_s == GB_CACHE_CONTROL_ABSENT ||
-        !(control->is_public || is_cacheable_by_default(response->status))) {
-        return 0;
-    }
-    int64_t tenth = not_negative(date_of(response) - response->modified_s) / 10;
-    return (int64_t)gb_min((uint64_t)tenth, (uint64_t)GB_CACHE_CONTROL_HEURISTIC_MAX);
+    return response->assumed_lifetime_s;
 }
 
 int64_t gb_cache_control_age(const struct gb_cache_response *response, int64_t now_s)
@@ -260,9 +254,6 @@ enum gb_cache_use gb_cache_control_use(const struct gb_cache_response *response,
     if (!strict && control->stale_while_revalidate_s > stale_s) {
         return request->only_if_cached ? GB_CACHE_FRESH : GB_CACHE_BEHIND;
     }
-    if (!forbids_stale(control) && request->max_stale_s >= stale_s) {
-        return GB_CACHE_FRESH;
-    }
     return must_validate;
 }
 
@@ -275,11 +266,7 @@ bool gb_cache_control_use_on_error(const struct gb_cache_response *response,
         request->no_cache) {
         return false;
     }
-    if (stale_s < 0 || control->stale_if_error_s > stale_s) {
-        return true;
-    }
-    /* Only the origin's stale-if-error overrides s-maxage; the client's does not. */
-    return control->s_maxage_s == GB_CACHE_CONTROL_ABSENT && request->stale_if_error_s > stale_s;
+    return stale_s < 0 || control->stale_if_error_s > stale_s;
 }
 
 bool gb_cache_control_use_offline(const struct gb_cache_response *response,

@@ -8,6 +8,10 @@
  * number, an invalid Vary counts as `*`, and an invalid Expires is in the past. If a directive
  * appears twice, the first counts. Directives that contradict each other all apply.
  *
+ * The origin may check a credential that the cache cannot recognize, such as a key in a header of
+ * its own. So only the origin or the operator can permit reuse. No lifetime is guessed (4.2.2), and
+ * a request can only make the rules stricter: its max-stale and stale-if-error are ignored.
+ *
  * Units: seconds; times count from 1970-01-01 UTC. Threads: pure functions, any thread.
  */
 #ifndef GB_PROTO_CACHE_CONTROL_H
@@ -20,9 +24,6 @@
 
 /* The maximum age: 2^31, as section 1.2.2 requires. */
 #define GB_CACHE_CONTROL_AGE_MAX INT64_C(2147483648)
-
-/* The maximum heuristic freshness lifetime, for a response that states no lifetime. */
-#define GB_CACHE_CONTROL_HEURISTIC_MAX INT64_C(86400)
 
 /* How long a stale response may be served while the origin cannot be reached. */
 #define GB_CACHE_CONTROL_OFFLINE_MAX INT64_C(600)
@@ -42,7 +43,6 @@ struct gb_cache_control {
     /* This field and those below are GB_CACHE_CONTROL_ABSENT without their directive. */
     int64_t max_age_s;
     int64_t s_maxage_s;
-    int64_t max_stale_s; /* GB_CACHE_CONTROL_AGE_MAX if the directive has no number */
     int64_t min_fresh_s;
     int64_t stale_if_error_s;
     int64_t stale_while_revalidate_s;
@@ -74,7 +74,7 @@ struct gb_cache_response {
     int64_t age_s;       /* Age, or ABSENT */
     int64_t requested_s; /* when its request was sent, by this cache's clock */
     int64_t received_s;  /* when its header arrived */
-    /* The lifetime if the response states none, in place of the estimate; 0: estimate it. */
+    /* The operator's lifetime for a response that states none, or 0. */
     int64_t assumed_lifetime_s;
 };
 
@@ -85,7 +85,10 @@ int64_t gb_cache_control_age_field(struct gb_http_text field);
 /* Returns whether the origin gave no information on the response's freshness. Applications omit it
  * on pages that they generate for one user, so such a response is neither stored nor reused for
  * requests with cookies. */
-bool gb_cache_control_is_heuristic(const struct gb_cache_response *response);
+bool gb_cache_control_lacks_lifetime(const struct gb_cache_response *response);
+
+/* Returns whether other caches may guess a lifetime from Last-Modified (4.2.2). */
+bool gb_cache_control_allows_guess(const struct gb_cache_response *response);
 
 /* Returns whether a shared cache may store the response to a GET with the directives `request`
  * (section 3). Partial responses (206), 304 responses and those with `Vary: *` are not stored: the
@@ -94,8 +97,7 @@ bool gb_cache_control_may_store(const struct gb_cache_response *response,
                                 const struct gb_cache_control *request);
 
 /* Returns the freshness lifetime in a shared cache, counted from the response's creation (4.2.1).
- * It is given by s-maxage, max-age or Expires, in that order. Where a heuristic is allowed, it is
- * otherwise a tenth of the time since Last-Modified (4.2.2). Never negative. */
+ * It is given by s-maxage, max-age, Expires or assumed_lifetime_s, in that order. At least 0. */
 int64_t gb_cache_control_lifetime(const struct gb_cache_response *response);
 
 /* Returns the response's age at `now_s` (4.2.3). Never negative. */
@@ -114,7 +116,7 @@ enum gb_cache_use gb_cache_control_use(const struct gb_cache_response *response,
                                        const struct gb_cache_control *request, int64_t now_s);
 
 /* Returns whether a stored response may be served when the origin cannot be reached or responds
- * with 500, 502, 503 or 504. A stale response needs stale-if-error, in the response or the request,
+ * with 500, 502, 503 or 504. A stale response needs a stale-if-error of its own,
  * and no directive may forbid stale responses. */
 bool gb_cache_control_use_on_error(const struct gb_cache_response *response,
                                    const struct gb_cache_control *request, int64_t now_s);

@@ -153,10 +153,12 @@ static void merge_limits(const struct gb_origin_chain *chain, const struct gb_or
         limit_stale(merged->stale_while_revalidate_s, birth_s + shared_s, until->revalidating_s);
     merged->stale_if_error_s =
         limit_stale(merged->stale_if_error_s, birth_s + shared_s, until->on_error_s);
-    /* An estimated lifetime is stated, so that downstream caches do not estimate a longer one. But
-     * a lifetime of 0 could make the response's status cacheable. */
+    /* A missing lifetime is stated as 0 if downstream caches might guess one beyond the redirect's.
+     * Stating it for other responses could make their status cacheable. */
     const bool is_shorter = shared_s < own_s || browser_s < own_browser_s;
-    if (states_lifetime(&last->cache) ? !is_shorter : own_s == 0) {
+    const bool may_be_guessed =
+        !states_lifetime(&last->cache) && gb_cache_control_allows_guess(&last->cache);
+    if (!is_shorter && !may_be_guessed) {
         return;
     }
     const bool has_s_maxage = merged->s_maxage_s != ABSENT || chain->control.s_maxage_s != ABSENT;

@@ -18,6 +18,10 @@
 #define MUST_REVALIDATE  2u
 #define HAS_S_MAXAGE     4u
 #define COVERS_REDIRECTS 8u
+#define NOT_GUESSED      16u
+
+/* Releases up to 0.7 guessed a lifetime of up to a day for a response that stated none. */
+static constexpr int64_t GUESS_MAX_S = 86400;
 
 /* The entry GB_HTTP_META_PAGES: the id (8), the object's size (8) and the page size (4). */
 #define PAGES_BYTES 20u
@@ -47,7 +51,7 @@ static void put_caching_entries(const struct gb_origin_head *head,
                        (struct gb_http_text){(const char *)bytes, ORIGIN_BYTES});
     gb_store_le16(bytes, (uint16_t)head->cache.status);
     bytes[2] =
-        (unsigned char)(COVERS_REDIRECTS | (control->no_cache ? NO_CACHE : 0) |
+        (unsigned char)(COVERS_REDIRECTS | NOT_GUESSED | (control->no_cache ? NO_CACHE : 0) |
                         (control->must_revalidate || control->proxy_revalidate ? MUST_REVALIDATE
                                                                                : 0) |
                         (control->s_maxage_s != GB_CACHE_CONTROL_ABSENT ? HAS_S_MAXAGE : 0));
@@ -155,6 +159,7 @@ static void read_origin_entry(struct gb_origin_kept *kept, struct gb_http_text e
     kept->kept_s = clamp_seconds((int64_t)gb_load_le64(entry.at));
     kept->lifetime_s = clamp_seconds((int64_t)gb_load_le64(entry.at + 8));
     kept->has_expires = entry.at[16] != 0;
+    kept->may_state_guess = kept->lifetime_s > 0 && kept->lifetime_s <= GUESS_MAX_S;
     /* A response without an expiry counts as older than any lifetime. */
     kept->birth_s = expires_ms == 0 ? -SECONDS_MAX : expires_ms / 1000 - kept->kept_s;
 }
@@ -176,6 +181,9 @@ static void read_response_entry(struct gb_origin_kept *kept, struct gb_http_text
     unsigned flags = (unsigned char)entry.at[2];
     kept->is_old = false;
     kept->covers_redirects = (flags & COVERS_REDIRECTS) != 0;
+    if ((flags & NOT_GUESSED) != 0) {
+        kept->may_state_guess = false;
+    }
     kept->cache.status = status;
     control->no_cache = (flags & NO_CACHE) != 0;
     control->must_revalidate = (flags & MUST_REVALIDATE) != 0;
@@ -253,6 +261,29 @@ static void read_entry(struct gb_origin_kept *kept, const struct gb_http_meta_en
     }
 }
 
+/* Returns whether the origin has stated the response's lifetime. The metadata does not show whether
+ * CDN-Cache-Control counted, so the headers must state one with and without it. */
+static bool states_lifetime(const struct gb_origin_kept *kept)
+{
+    if (kept->is_old) {
+        return kept->has_expires || kept->cache.control.max_age_s != GB_CACHE_CONTROL_ABSENT ||
+               kept->cache.control.s_maxage_s != GB_CACHE_CONTROL_ABSENT;
+    }
+    struct gb_origin_head head;
+    gb_origin_head_read(&head, kept->cache.status, kept->lines, kept->birth_s, kept->birth_s);
+    const int64_t plain_s = gb_cache_control_lifetime(&head.cache);
+    gb_origin_head_for_gateway(&head);
+    return plain_s > 0 && gb_cache_control_lifetime(&head.cache) > 0;
+}
+
+static void forget_lifetime(struct gb_origin_kept *kept)
+{
+    kept->lifetime_s = 0;
+    kept->cache.control.max_age_s = 0;
+    kept->cache.control.s_maxage_s = GB_CACHE_CONTROL_ABSENT;
+    kept->may_state_guess = false;
+}
+
 void gb_origin_kept_read(struct gb_origin_kept *kept, const void *meta, size_t len,
                          int64_t expires_ms)
 {
@@ -265,6 +296,9 @@ void gb_origin_kept_read(struct gb_origin_kept *kept, const void *meta, size_t l
         read_entry(kept, &entry, expires_ms);
     }
     kept->is_vary = !kept->is_object && kept->vary.at != NULL;
+    if (kept->may_state_guess && !states_lifetime(kept)) {
+        forget_lifetime(kept);
+    }
     /* Describe the response as if it had arrived at its creation time, so that cache_control.h
      * computes the stored lifetime and the correct age. */
     kept->cache.date_s = kept->cache.requested_s = kept->cache.received_s = kept->birth_s;

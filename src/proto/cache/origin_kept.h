@@ -45,6 +45,9 @@ struct gb_origin_kept {
     bool record_is_checked;
     /* It has the caching rules of any redirects that led to it. Releases up to 0.4 ignored them. */
     bool covers_redirects;
+    /* Its headers may state a guessed lifetime, if a redirect led to it. Releases up to 0.7 added
+     * such a Cache-Control. */
+    bool may_state_guess;
     /* The creation time, and from then on how long the response is kept and how long it is
      * fresh. */
     int64_t birth_s;
@@ -79,8 +82,8 @@ bool gb_origin_kept_write_marker(struct gb_http_text vary, struct gb_http_text v
                                  struct gb_http_meta_writer *writer);
 
 /* Parses the metadata of an object that expires at `expires_ms`. A response without an expiry has
- * been modified by another writer, and counts as stale. For metadata of any other kind, neither
- * is_object nor is_vary is set. */
+ * been modified by another writer, and counts as stale. So does one whose lifetime an earlier
+ * release has guessed. For metadata of any other kind, neither is_object nor is_vary is set. */
 void gb_origin_kept_read(struct gb_origin_kept *kept, const void *meta, size_t len,
                          int64_t expires_ms);
 

@@ -426,7 +426,7 @@ static bool is_signed(struct gb_http_text key, struct gb_http_text request)
 /* Returns whether the origin lets other clients have the response for a while without asking. */
 static bool is_stated_reusable(const struct gb_cache_response *response)
 {
-    return !gb_cache_control_is_heuristic(response) && !response->control.no_cache &&
+    return !gb_cache_control_lacks_lifetime(response) && !response->control.no_cache &&
            gb_cache_control_lifetime(response) > 0;
 }
 
@@ -440,8 +440,8 @@ void gb_path_rules_apply_ttl(const struct gb_path_rules *rules, struct gb_http_t
         return;
     }
     struct gb_cache_control *control = &response->control;
-    /* The response stays heuristic, so that clients with cookies do not get it. */
-    if (gb_cache_control_is_heuristic(response) && ttl_s > 0) {
+    /* The response still states no lifetime, so that clients with cookies do not get it. */
+    if (gb_cache_control_lacks_lifetime(response) && ttl_s > 0) {
         response->assumed_lifetime_s = ttl_s;
         return;
     }

@@ -22,7 +22,7 @@ void gb_origin_s3_adjust(const struct gb_origin_options *options, struct gb_orig
     struct gb_cache_response *cache = &head->cache;
     const struct gb_cache_control given = cache->control;
     int64_t lifetime_s = given.no_cache ? 0 : options->s3_ttl_ms / 1000;
-    if (!gb_cache_control_is_heuristic(cache) && gb_cache_control_lifetime(cache) < lifetime_s) {
+    if (!gb_cache_control_lacks_lifetime(cache) && gb_cache_control_lifetime(cache) < lifetime_s) {
         lifetime_s = gb_cache_control_lifetime(cache);
     }
     gb_cache_control_init(&cache->control);

@@ -388,14 +388,17 @@ static bool is_strong(struct gb_http_text etag)
 
 /* Returns whether the 304 describes another version than the stored one. Some origins send 304 when
  * the date matches, even if the ETag does not. For a record a new date counts too, because the
- * record would then accept pages of that date in addition to its old ones. */
+ * record would then accept pages of that date in addition to its old ones. So it does for a
+ * response that has no ETag and was never fresh: it may be another client's file, and newer than
+ * this client's. */
 static bool is_of_another_version(const struct gb_origin_fill *fill)
 {
     const struct gb_origin_kept *old = &fill->request.old;
     const int64_t modified_s = fill->head.cache.modified_s;
+    const bool date_counts = old->record.id != 0 || (old->etag.len == 0 && old->lifetime_s == 0);
     return (is_strong(old->etag) && is_strong(fill->head.etag) &&
             !gb_http_text_equal(old->etag, fill->head.etag)) ||
-           (old->record.id != 0 && old->modified_ms >= 0 && modified_s != GB_CACHE_CONTROL_ABSENT &&
+           (date_counts && old->modified_ms >= 0 && modified_s != GB_CACHE_CONTROL_ABSENT &&
             modified_s != old->modified_ms / 1000);
 }
 

@@ -117,7 +117,7 @@ twice 1 "$url/s-maxage?cc=s-maxage=100,max-age=0"
 twice 1 "$url/expires?expires=100"
 [[ $(field Expires) == *GMT ]] || fail "Expires is '$(field Expires)'"
 twice 2 "$url/expired?expires=-100"
-twice 1 "$url/heuristic?lm=1"
+twice 2 "$url/only-dated?lm=1"
 has Last-Modified 'Sun, 13 Sep 2020 12:26:40 GMT'
 twice 2 "$url/nothing-said"
 twice 2 "$url/no-store?cc=no-store,max-age=100"
@@ -280,7 +280,7 @@ set_origin fail=1
 expect 200 "$url/error?cc=max-age=0,stale-if-error=100&etag=1"
 expect 500 "$url/strict?cc=max-age=0,stale-if-error=100,must-revalidate&etag=1"
 expect 500 "$url/brittle?cc=max-age=0&etag=1"
-expect 200 -H 'Cache-Control: stale-if-error=100' "$url/brittle?cc=max-age=0&etag=1"
+expect 500 -H 'Cache-Control: stale-if-error=100' "$url/brittle?cc=max-age=0&etag=1"
 set_origin 'fail=0&drop=1'
 expect 200 "$url/error?cc=max-age=0,stale-if-error=100&etag=1"
 expect 502 "$url/strict?cc=max-age=0,stale-if-error=100,must-revalidate&etag=1"

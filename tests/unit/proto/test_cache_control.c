@@ -79,7 +79,7 @@ static void directives__are_read(void **state)
     assert_true(control.stale_if_error_s == 7);
     assert_true(control.must_revalidate && control.is_public && control.immutable);
     assert_false(control.no_store || control.no_cache || control.is_private);
-    assert_true(control.min_fresh_s == ABSENT && control.max_stale_s == ABSENT);
+    assert_true(control.min_fresh_s == ABSENT);
 
     control = control_of("no-store, no-cache=\"set-cookie, x\", private=\"a\", no-transform, "
                          "only-if-cached, must-understand, proxy-revalidate, min-fresh=9");
@@ -110,14 +110,6 @@ static void ages__saturate_and_bad_ones_are_none(void **state)
         assert_true(control_of(bad[i]).max_age_s == 0);
     }
     assert_true(control_of("max-agee=5, xmax-age=5").max_age_s == ABSENT);
-}
-
-static void max_stale__may_go_without_a_number(void **state)
-{
-    (void)state;
-    assert_true(control_of("max-stale").max_stale_s == ANY_AGE);
-    assert_true(control_of("max-stale=0").max_stale_s == 0);
-    assert_true(control_of("max-stale=").max_stale_s == 0);
 }
 
 static void an_age__is_one_number(void **state)
@@ -226,8 +218,9 @@ static void a_lifetime__comes_from_the_first_that_is_there(void **state)
     response.control = control_of("");
     assert_true(gb_cache_control_lifetime(&response) == 30);
     response.expires_s = ABSENT;
-    assert_true(gb_cache_control_lifetime(&response) == 100);
-    response.modified_s = ABSENT;
+    response.assumed_lifetime_s = 40;
+    assert_true(gb_cache_control_lifetime(&response) == 40);
+    response.assumed_lifetime_s = 0;
     assert_true(gb_cache_control_lifetime(&response) == 0);
 }
 
@@ -247,20 +240,17 @@ static void expires__is_counted_from_the_date(void **state)
     assert_true(gb_cache_control_lifetime(&response) == 40);
 }
 
-static void a_guess__is_a_tenth_up_to_a_day(void **state)
+static void a_lifetime__is_never_guessed(void **state)
 {
     (void)state;
-    struct gb_cache_response response = response_of("");
-    response.modified_s = 0;
-    response.date_s = INT64_C(100) * 86400;
-    assert_true(gb_cache_control_lifetime(&response) == GB_CACHE_CONTROL_HEURISTIC_MAX);
-    response.modified_s = response.date_s + 1000;
-    assert_true(gb_cache_control_lifetime(&response) == 0);
-    response.modified_s = response.date_s - 1000;
-    response.status = 503;
-    assert_true(gb_cache_control_lifetime(&response) == 0);
-    response.control = control_of("public");
-    assert_true(gb_cache_control_lifetime(&response) == 100);
+    for (int status = 200; status < 600; status++) {
+        struct gb_cache_response response = response_of("");
+        response.status = status;
+        response.modified_s = 0;
+        assert_true(gb_cache_control_lifetime(&response) == 0);
+        response.control = control_of("public, must-revalidate, immutable");
+        assert_true(gb_cache_control_lifetime(&response) == 0);
+    }
 }
 
 static void an_age__is_the_greatest_that_it_can_be(void **state)
@@ -311,12 +301,16 @@ static void a_client__may_want_it_younger(void **state)
     assert_int_equal(use_after("max-age=10", "min-fresh=5", 6), GB_CACHE_VALIDATE);
 }
 
-static void a_client__may_take_it_stale(void **state)
+static void a_client__cannot_take_it_stale(void **state)
 {
     (void)state;
-    assert_int_equal(use_after("max-age=10", "max-stale=5", 15), GB_CACHE_FRESH);
+    assert_int_equal(use_after("public, max-age=0", "max-stale", 0), GB_CACHE_VALIDATE);
+    assert_int_equal(use_after("max-age=10", "max-age=99", 15), GB_CACHE_VALIDATE);
+    assert_int_equal(use_after("max-age=10", "s-maxage=99, immutable", 15), GB_CACHE_VALIDATE);
+    assert_int_equal(use_after("max-age=10", "stale-while-revalidate=99", 15), GB_CACHE_VALIDATE);
+    assert_int_equal(use_after("max-age=10", "max-stale=5", 15), GB_CACHE_VALIDATE);
     assert_int_equal(use_after("max-age=10", "max-stale=5", 16), GB_CACHE_VALIDATE);
-    assert_int_equal(use_after("max-age=10", "max-stale", 100000), GB_CACHE_FRESH);
+    assert_int_equal(use_after("max-age=10", "max-stale", 100000), GB_CACHE_VALIDATE);
     assert_int_equal(use_after("max-age=10, must-revalidate", "max-stale", 11), GB_CACHE_VALIDATE);
     assert_int_equal(use_after("max-age=10, proxy-revalidate", "max-stale", 11), GB_CACHE_VALIDATE);
     assert_int_equal(use_after("s-maxage=10", "max-stale", 11), GB_CACHE_VALIDATE);
@@ -341,12 +335,13 @@ static void only_if_cached__never_asks(void **state)
     assert_int_equal(use_after("max-age=10", "only-if-cached", 5), GB_CACHE_FRESH);
     assert_int_equal(use_after("max-age=10", "only-if-cached", 15), GB_CACHE_IMPOSSIBLE);
     assert_int_equal(use_after("max-age=10", "only-if-cached, no-cache", 5), GB_CACHE_IMPOSSIBLE);
-    assert_int_equal(use_after("max-age=10", "only-if-cached, max-stale=9", 15), GB_CACHE_FRESH);
+    assert_int_equal(use_after("max-age=10", "only-if-cached, max-stale=9", 15),
+                     GB_CACHE_IMPOSSIBLE);
     assert_int_equal(use_after("max-age=10, stale-while-revalidate=9", "only-if-cached", 15),
                      GB_CACHE_FRESH);
 }
 
-static void when_the_origin_fails__either_side_may_allow_it(void **state)
+static void when_the_origin_fails__only_it_may_have_allowed_it(void **state)
 {
     (void)state;
     assert_true(on_error("max-age=10", "", 5));
@@ -354,7 +349,7 @@ static void when_the_origin_fails__either_side_may_allow_it(void **state)
     assert_true(on_error("max-age=10, stale-if-error=6", "", 15));
     assert_false(on_error("max-age=10, stale-if-error=5", "", 15));
     assert_true(on_error("s-maxage=10, stale-if-error=6", "", 15));
-    assert_true(on_error("max-age=10", "stale-if-error=6", 15));
+    assert_false(on_error("max-age=10", "stale-if-error=6", 15));
     assert_false(on_error("s-maxage=10", "stale-if-error=6", 15));
     assert_false(on_error("max-age=10, must-revalidate, stale-if-error=6", "", 15));
     assert_false(on_error("max-age=10, no-cache, stale-if-error=6", "", 15));
@@ -450,7 +445,6 @@ int main(void)
         cmocka_unit_test(directives__are_read),
         cmocka_unit_test(lines__add_up),
         cmocka_unit_test(ages__saturate_and_bad_ones_are_none),
-        cmocka_unit_test(max_stale__may_go_without_a_number),
         cmocka_unit_test(an_age__is_one_number),
         cmocka_unit_test(what_is_cacheable_by_its_status__may_be_stored),
         cmocka_unit_test(any_other__must_say_so),
@@ -460,15 +454,15 @@ int main(void)
         cmocka_unit_test(what_varies_by_everything__is_not_stored),
         cmocka_unit_test(a_lifetime__comes_from_the_first_that_is_there),
         cmocka_unit_test(expires__is_counted_from_the_date),
-        cmocka_unit_test(a_guess__is_a_tenth_up_to_a_day),
+        cmocka_unit_test(a_lifetime__is_never_guessed),
         cmocka_unit_test(an_age__is_the_greatest_that_it_can_be),
         cmocka_unit_test(a_response__is_fresh_for_its_lifetime),
         cmocka_unit_test(no_cache__asks_first),
         cmocka_unit_test(a_client__may_want_it_younger),
-        cmocka_unit_test(a_client__may_take_it_stale),
+        cmocka_unit_test(a_client__cannot_take_it_stale),
         cmocka_unit_test(while_it_is_validated__it_may_be_used),
         cmocka_unit_test(only_if_cached__never_asks),
-        cmocka_unit_test(when_the_origin_fails__either_side_may_allow_it),
+        cmocka_unit_test(when_the_origin_fails__only_it_may_have_allowed_it),
         cmocka_unit_test(a_key__holds_the_named_fields),
         cmocka_unit_test(what_cannot_be_matched__has_no_key),
         cmocka_unit_test(a_key__has_a_limited_number_of_names),

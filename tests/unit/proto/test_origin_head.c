@@ -6,6 +6,7 @@
 
 #include "lib/fixture.h"
 
+#include "base/bits.h"
 #include "proto/cache/origin_kept.h"
 #include "proto/cache/origin_url.h"
 
@@ -267,7 +268,7 @@ static void lifetimes__come_from_whoever_tells_them(void **state)
     assert_int_equal(kept.kept.lifetime_s, 100);
     assert_int_equal(use(&kept, NOW_S + 99), GB_CACHE_FRESH);
     keep(&kept, DATE "Last-Modified: Tue, 14 Nov 2023 21:56:40 GMT\n"); /* 1,000 s ago */
-    assert_int_equal(kept.kept.lifetime_s, 100);
+    assert_int_equal(kept.kept.lifetime_s, 0);
     keep(&kept, DATE "Cache-Control: max-age=0, stale-while-revalidate=60, stale-if-error=90\n");
     assert_int_equal(kept.expires_ms, (NOW_S + 90) * INT64_C(1000));
     assert_int_equal(use(&kept, NOW_S + 59), GB_CACHE_BEHIND);
@@ -321,6 +322,59 @@ static void an_object__of_the_first_release_keeps_its_freshness(void **state)
     assert_int_equal(kept.kept.cache.status, 200);
     assert_int_equal(use(&kept, NOW_S + 99), GB_CACHE_FRESH);
     assert_int_equal(use(&kept, NOW_S + 100), GB_CACHE_VALIDATE);
+}
+
+/* Reads a response as releases up to 0.7 stored it, with this lifetime and these headers. */
+static void keep_as_0_7(struct kept *kept, uint64_t lifetime_s, const char *lines)
+{
+    char times[17] = {};
+    gb_store_le64(times, GB_ORIGIN_HEAD_KEEP_S);
+    gb_store_le64(times + 8, lifetime_s);
+    struct gb_http_meta_writer writer;
+    gb_http_meta_begin(&writer, kept->meta, sizeof(kept->meta));
+    gb_http_meta_entry(&writer, GB_HTTP_META_ORIGIN, (struct gb_http_text){times, sizeof(times)});
+    gb_http_meta_entry(&writer, GB_HTTP_META_RESPONSE,
+                       GB_HTTP_TEXT("\xc8\0\x08\xff\xff\xff\xff\xff\xff\xff\xff"));
+    gb_http_meta_entry(&writer, GB_HTTP_META_LINES, text(lines));
+    gb_origin_kept_read(&kept->kept, kept->meta, writer.len,
+                        (NOW_S + GB_ORIGIN_HEAD_KEEP_S) * INT64_C(1000));
+}
+
+static void a_stored_guess__is_stale(void **state)
+{
+    (void)state;
+    static const char *const silent[] = {DATE, DATE "Cache-Control: public\n",
+                                         DATE "CDN-Cache-Control: max-age=9\n",
+                                         "Cache-Control: max-age=9\nCDN-Cache-Control: public\n"};
+    const struct gb_cache_control none = asked("");
+    struct kept kept;
+    for (size_t i = 0; i < sizeof(silent) / sizeof(silent[0]); i++) {
+        keep_as_0_7(&kept, 86400, silent[i]);
+        assert_int_equal(use(&kept, NOW_S), GB_CACHE_VALIDATE);
+        assert_false(gb_cache_control_use_on_error(&kept.kept.cache, &none, NOW_S));
+        assert_false(gb_cache_control_use_offline(&kept.kept.cache, &none, NOW_S));
+    }
+    keep_as_0_7(&kept, 100, DATE "Cache-Control: max-age=100\n");
+    assert_int_equal(use(&kept, NOW_S + 99), GB_CACHE_FRESH);
+    keep_as_0_7(&kept, 100, DATE "Expires: Tue, 14 Nov 2023 22:15:00 GMT\n");
+    assert_int_equal(use(&kept, NOW_S + 99), GB_CACHE_FRESH);
+    keep_as_0_7(&kept, 86401, DATE); /* too long for a guess, so it is from --path-ttl */
+    assert_int_equal(use(&kept, NOW_S + 99), GB_CACHE_FRESH);
+}
+
+static void a_guess__of_the_first_release_is_stale(void **state)
+{
+    (void)state;
+    char meta[] = "\xb7\x01\x09\x11\x00"
+                  "\xc8\0\0\0\0\0\0\0"
+                  "\x64\0\0\0\0\0\0\0"
+                  "\0";
+    struct kept kept;
+    gb_origin_kept_read(&kept.kept, meta, sizeof(meta) - 1, (NOW_S + 200) * INT64_C(1000));
+    assert_int_equal(use(&kept, NOW_S), GB_CACHE_VALIDATE);
+    meta[sizeof(meta) - 2] = 1; /* the origin sent Expires */
+    gb_origin_kept_read(&kept.kept, meta, sizeof(meta) - 1, (NOW_S + 200) * INT64_C(1000));
+    assert_int_equal(use(&kept, NOW_S), GB_CACHE_FRESH);
 }
 
 static void dates__are_read_in_either_case_and_only_once(void **state)
@@ -460,6 +514,8 @@ int main(void)
         cmocka_unit_test(an_object__that_somebody_made_immortal_is_stale),
         cmocka_unit_test(metadata__of_others_is_no_origins),
         cmocka_unit_test(an_object__of_the_first_release_keeps_its_freshness),
+        cmocka_unit_test(a_stored_guess__is_stale),
+        cmocka_unit_test(a_guess__of_the_first_release_is_stale),
         cmocka_unit_test(dates__are_read_in_either_case_and_only_once),
         cmocka_unit_test(cdn_cache_control__counts_only_if_all_of_it_is_valid),
         cmocka_unit_test(a_304__replaces_fields_by_name_but_not_those_of_the_bytes),

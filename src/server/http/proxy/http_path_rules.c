@@ -11,7 +11,6 @@ static void ignore_lifetime_directives(struct gb_cache_control *control)
     control->no_cache = false;
     control->max_age_s = GB_CACHE_CONTROL_ABSENT;
     control->min_fresh_s = GB_CACHE_CONTROL_ABSENT;
-    control->max_stale_s = GB_CACHE_CONTROL_ABSENT;
 }
 
 void gb_http_path_rules_apply(struct gb_http_conn *conn)

@@ -40,25 +40,34 @@ static struct gb_cache_response rules_for_client(const struct gb_http_conn *conn
     return own;
 }
 
-/* Returns whether the cache estimated the response's lifetime (RFC 9111, 4.2.2). The metadata has
- * the lifetime, but only the headers show whether the origin stated it. */
-static bool is_heuristic(const struct gb_origin_kept *kept)
+/* Returns whether the origin has stated no lifetime. The one in the metadata may be the operator's,
+ * so only the headers show that. */
+static bool lacks_lifetime(const struct gb_origin_kept *kept)
 {
     const struct gb_cache_response stated = read_stated(&kept->cache, kept->lines);
-    return gb_cache_control_is_heuristic(&stated);
+    return gb_cache_control_lacks_lifetime(&stated);
 }
 
-/* Rejects the responses of a former origin, and heuristically fresh ones for a client with cookies.
+/* Returns whether the response is valid for a cache that follows redirects. Earlier releases
+ * ignored a private redirect, or wrote a lifetime guessed from Last-Modified into the headers,
+ * where a 304 would renew it. */
+static bool is_valid_after_redirects(const struct gb_origin_kept *kept)
+{
+    return kept->covers_redirects && !(kept->may_state_guess && kept->modified_ms >= 0);
+}
+
+/* Rejects the responses of a former origin, and those without a lifetime for a client with cookies.
  * Also rejects three faulty forms that earlier releases stored: a record whose pages may have
- * another encoding or variant, a part stored as the whole, and a response that a private redirect
- * may have led to. */
+ * another encoding or variant, a part stored as the whole, and a response with the wrong rules for
+ * its redirects. */
 bool gb_http_reuse_applies(const struct gb_http_conn *conn, const struct gb_origin_kept *kept)
 {
     return gb_origin_source_owns(conn->http->origin, kept) &&
            (kept->record.id == 0 || kept->record_is_checked) &&
-           (kept->covers_redirects || gb_origin_options(conn->http->origin)->redirects == 0) &&
+           (is_valid_after_redirects(kept) ||
+            gb_origin_options(conn->http->origin)->redirects == 0) &&
            !(kept->cache.status == 200 && gb_origin_head_has_range(kept->lines)) &&
-           !(conn->request.origin->client.has_cookie && is_heuristic(kept));
+           !(conn->request.origin->client.has_cookie && lacks_lifetime(kept));
 }
 
 bool gb_http_reuse_allows_stale(const struct gb_http_conn *conn, bool offline)
@@ -113,7 +122,7 @@ bool gb_http_reuse_may_share(const struct gb_http_conn *conn, const struct gb_or
         return true;
     }
     return gb_http_reuse_is_usable(conn, &head->cache, head->lines) &&
-           !(origin->client.has_cookie && gb_cache_control_is_heuristic(&head->cache));
+           !(origin->client.has_cookie && gb_cache_control_lacks_lifetime(&head->cache));
 }
 
 bool gb_http_reuse_needs_own_range(const struct gb_http_conn *conn,
@@ -147,6 +156,6 @@ bool gb_http_reuse_may_confirm(const struct gb_http_conn *conn, const struct gb_
     const struct gb_origin_head *head = gb_origin_head(origin->follower);
     return facts->storing && head->cache.status == 200 && head->etag.len > 0 &&
            head->etag.at[0] == '"' && origin->client.signed_parts == GB_ORIGIN_SIGNED_NOTHING &&
-           !(origin->client.has_cookie && gb_cache_control_is_heuristic(&head->cache)) &&
+           !(origin->client.has_cookie && gb_cache_control_lacks_lifetime(&head->cache)) &&
            !gb_http_reuse_needs_own_range(conn, facts);
 }

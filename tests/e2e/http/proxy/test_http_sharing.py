@@ -242,20 +242,22 @@ class Proxy(Shared, Rig):
             return o.reply(b"", status=304, control=None)
         o.reply((o.headers["Cookie"] or "public").encode(), MODIFIED, control=None)
 
-    def test_cookies_and_heuristic_lifetimes_do_not_mix(self):
+    def test_cookies_and_responses_without_a_lifetime_do_not_mix(self):
         self.script(self.page)
         self.assertEqual(self.ask("/guess", {"Cookie": "a"}).body, b"a")
         self.assertEqual(self.ask("/guess").body, b"public")
-        self.stored("/guess")
+        self.await_stale("/guess")
         self.assertEqual(self.ask("/guess", {"Cookie": "b"}).body, b"b")
-        self.assertEqual(self.ask("/guess", ONLY).body, b"public")
+        response = self.ask("/guess")
+        self.assertEqual(response.body, b"public")
+        self.assertIn("fwd-status=304", response.getheader("Cache-Status"))
 
     def test_nor_do_they_among_waiters(self):
         responses = self.herd("/guess-a", self.page, {}, [{"Cookie": "a"}, {}])
         self.assertEqual([r.body for r in responses], [b"public", b"a", b"public"])
         responses = self.herd("/guess-b", self.page, {"Cookie": "a"}, [{"Cookie": "b"}] + [{}] * 6)
         self.assertEqual([r.body for r in responses], [b"a", b"b"] + [b"public"] * 6)
-        self.assertLessEqual(len(self.seen), 4)
+        self.assertEqual(len(self.seen), 8)
 
 
 class BusyDrive(Rig):
