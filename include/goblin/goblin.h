@@ -288,8 +288,8 @@ GOBLIN_NODISCARD int goblin_flush(struct goblin *store);
  * or with `never_stale`. With `nowait` it records nothing.
  * Blocks:  only while the file system is frozen, or after a failed write.
  * Errors:  -EAGAIN with `nowait`, if there are changes to record;
- *          an error of the device if a change could be neither recorded nor written. A
- *          kill may then undo any of those changes. Calls fail until the device has taken them. */
+ *          an error of the device if a change could be neither recorded nor written. A kill may
+ *          then undo any of those changes. Calls fail until the device has taken them. */
 GOBLIN_NODISCARD int goblin_list_changes(struct goblin *store, bool nowait);
 
 /* Durably deletes every object: whatever was stored before the call is gone, also after a crash. A

@@ -211,17 +211,7 @@ struct goblin_options {
      * add none, such as an expiry for every key. That takes a few percent of the disk, and up to a
      * fifth of the memory while the keys have no expiry. */
     bool shrink_reserve;
-    /* By default, changes with GOBLIN_DURABILITY_NONE survive the death of the process, though not
-     * a power loss. Each is copied to a file in the page cache, which takes as much memory as the
-     * write blocks. To keep that copy small, a large value waits for the device instead: from 1 MiB
-     * with two lanes, and from 128 KiB with 16, or more with over 1 GiB of memory.
-     *
-     * This option saves the copy, for bulk loads that can be repeated. Any end of the process
-     * without goblin_close or goblin_flush, even by exit(), then loses the changes of the last
-     * `flush_ms`, and those that the device had not completed. A cache misses their keys, and the
-     * other modes serve the older values. */
-    bool lose_writes_on_kill;
-    uint8_t spare[5];
+    uint8_t spare[6];
 
     /* If `memory_bytes` is too small, the error or warning names an amount that suffices. A program
      * whose own limit covers more than the store converts that amount here. NULL: it is named as it
@@ -232,6 +222,18 @@ struct goblin_options {
      * always written and can overdraw the write budget. This is for values that others depend on,
      * such as the list of the pages that have a tag. */
     uint64_t admitted_marks;
+
+    /* By default, changes with GOBLIN_DURABILITY_NONE survive the death of the process, though not
+     * a power loss. Each is copied to a file in the page cache, which takes as much memory as the
+     * write blocks. To keep that copy small, a large value waits for the device instead: from 1 MiB
+     * with two lanes, and from 128 KiB with 16, or more with over 1 GiB of memory.
+     *
+     * This option saves the copy, for bulk loads that can be repeated. Any end of the process
+     * without goblin_close or goblin_flush, even by exit(), then loses the changes of the last
+     * `flush_ms`, and those that the device had not completed. A cache misses their keys, and the
+     * other modes serve the older values. */
+    bool lose_writes_on_kill;
+    uint8_t reserved_at_end[7];
 };
 
 #ifdef __cplusplus

@@ -5,8 +5,8 @@
  * libraries export their functions under one symbol version, such as GOBLIN_0.8, which is renamed
  * in each minor release. The loader therefore refuses a binary that was linked against another one.
  *
- * Structs gain fields only at their end or in place of reserved bytes, and zero selects a field's
- * default. So always zero a struct before filling it.
+ * Structs gain fields only at their end, and zero selects a field's default. So always zero a
+ * struct before filling it.
  *
  * A binding that is written by hand copies the structs of one release, and dlsym checks no symbol
  * version. Wherever it passes a struct, it must call goblin_NAME_sized, which also takes the

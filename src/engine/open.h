@@ -1,11 +1,11 @@
 /*
- * Opens a store for an offline check or a resize. Those tools need the store's index, but serve no
- * clients.
+ * Opens a store from inside the engine. An offline check or a resize needs the store's index, but
+ * serves no clients.
  *
  * A normal open (open.c) has two halves. The first *loads* the store: it opens the files and
  * rebuilds the index from them, which includes the recovery after a crash. The second prepares for
  * clients: it sets up the statistics of hits, and the files that protect buffered changes from a
- * kill of the process. This header offers the first half alone.
+ * kill of the process. gb_store_load is the first half alone, and gb_store_start is both.
  */
 #ifndef GB_ENGINE_OPEN_H
 #define GB_ENGINE_OPEN_H
