@@ -28,6 +28,7 @@
 #include "engine/log/drive_cache.h"
 #include "engine/log/footers.h"
 #include "engine/log/lane_internal.h"
+#include "engine/log/sync_timer.h"
 #include "engine/log/throttle.h"
 #include "engine/recovery/recover.h"
 #include "engine/recovery/run_state.h"
@@ -442,17 +443,19 @@ static void *run_maintenance(void *arg)
 
 /* The sealer thread, which is woken when enough segments are full. If enough of them still lack a
  * footer afterwards, because their last writes or streams are unfinished, it retries soon and then
- * at growing intervals. Between these ticks it syncs the drives. */
+ * at growing intervals. Between these ticks it syncs the drives, and the changes that are due. */
 static void *run_sealer(void *arg)
 {
     struct goblin *store = await_start(arg);
     int64_t pause_ns = SEAL_NS;
     int64_t until_ns = gb_now_ns() + pause_ns;
+    struct gb_sync_timer sync_timer = {};
     while (!atomic_load(&store->stopping)) {
         int64_t left_ns = until_ns - gb_now_ns();
         uint32_t woken_by =
             wait_for_tick(store, &store->sealer, GB_SEALER | GB_FLUSHER, left_ns > 0 ? left_ns : 0);
         gb_drive_caches_tick(store);
+        gb_sync_timer_tick(&sync_timer, store, gb_now_ns() / 1000000);
         gb_run_state_record_time(store);
         /* Footers are not due if the thread was woken only to sync the drives. */
         if (woken_by == GB_FLUSHER && gb_now_ns() < until_ns) {

@@ -8,7 +8,7 @@
  *   the time of the option `flush_ms`. It also keeps blocks of the arena free for puts. It does
  *   nothing slow, because it would then miss that time.
  * - The sealer syncs each full segment and writes its *footer*, a list of its records that speeds
- *   up recovery.
+ *   up recovery. Outside cache mode, it also syncs all changes after a few seconds.
  * - The cleaner creates segment files, removes expired objects, and frees segments by garbage
  *   collection. It also writes the objects that a cache has kept only in RAM, once they have been
  *   read.
