@@ -206,4 +206,22 @@ expect 200 "http://$http/pictures/cat"
 same body tiny
 expect 200 "http://$http/f:cat"
 same body small
+
+# ---- outside cache mode, only Goblin-TTL expires an upload ---------------------------------------
+for mode in store volatile; do
+    end_server
+    rm -r store
+    serve --store-mode $mode
+    for control in 'public, max-age=3600' s-maxage=3600; do
+        for file in tiny large; do
+            ask -T $file -H "Cache-Control: $control" -H 'Expires: Mon, 01 Jan 2024 00:00:00 GMT' "http://$http/logo"
+            expect 200 "http://$http/logo"
+            has Cache-Control "$control"
+            has Expires ''
+        done
+    done
+    expect 204 -T tiny -H 'Cache-Control: max-age=5' -H 'Goblin-TTL: 1h' "http://$http/logo"
+    expect 200 "http://$http/logo"
+    [[ $(field Expires) == *GMT ]] || fail "Expires is '$(field Expires)'"
+done
 finish

@@ -47,14 +47,24 @@ static bool parse_ttl(struct gb_http_text field, uint64_t *ttl_ms)
     return true;
 }
 
-/* Computes the expiry from Goblin-TTL, or else from s-maxage or max-age in Cache-Control. Returns
- * 0, or 400 for a malformed field. */
+/* Returns the TTL that s-maxage or max-age in Cache-Control implies, or 0. Those address caches. In
+ * any other mode the store may hold the only copy, and only passes the header on to readers. */
+static uint64_t implied_ttl_ms(const struct gb_http_conn *conn)
+{
+    const struct gb_cache_control *control = &conn->request.fields.cache_control;
+    const int64_t age_s = control->s_maxage_s >= 0 ? control->s_maxage_s : control->max_age_s;
+    if (conn->http->loop->context->mode != GOBLIN_MODE_CACHE || age_s <= 0) {
+        return 0;
+    }
+    return (uint64_t)age_s * 1000;
+}
+
+/* Computes the expiry from Goblin-TTL, or else from Cache-Control. Returns 0, or 400 for a
+ * malformed field. */
 static int read_ttl(struct gb_http_conn *conn, int64_t *expires_ms)
 {
     const struct gb_http_fields *fields = &conn->request.fields;
-    const struct gb_cache_control *control = &fields->cache_control;
-    int64_t age_s = control->s_maxage_s >= 0 ? control->s_maxage_s : control->max_age_s;
-    uint64_t ttl_ms = age_s > 0 ? gb_min((uint64_t)age_s, UINT64_MAX / 1000) * 1000 : 0;
+    uint64_t ttl_ms = implied_ttl_ms(conn);
     if (fields->ttl.at != NULL && !parse_ttl(fields->ttl, &ttl_ms)) {
         return 400;
     }
