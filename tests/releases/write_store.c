@@ -1,5 +1,5 @@
 /* Writes a small store with every kind of record:
- * write_store hashed|packed cache|store closed|killed DIR... */
+ * write_store hashed|packed cache|store|volatile closed|killed DIR... */
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -58,10 +58,19 @@ static void write_round(struct goblin *store, unsigned round)
     must(goblin_batch_commit(store, changes, 2, GOBLIN_DURABILITY_SYNCED, NULL));
 }
 
+static enum goblin_mode mode_of(const char *name)
+{
+    if (strcmp(name, "volatile") == 0) {
+        return GOBLIN_MODE_VOLATILE;
+    }
+    return strcmp(name, "store") == 0 ? GOBLIN_MODE_STORE : GOBLIN_MODE_CACHE;
+}
+
 int main(int argc, char **argv)
 {
     if (argc < 5) {
-        fputs("usage: write_store hashed|packed cache|store closed|killed DIR...\n", stderr);
+        fputs("usage: write_store hashed|packed cache|store|volatile closed|killed DIR...\n",
+              stderr);
         return 2;
     }
     struct goblin_options options = GOBLIN_OPTIONS_INIT;
@@ -70,7 +79,7 @@ int main(int argc, char **argv)
     options.create = true;
     options.size_bytes = 32 << 20;
     options.index = strcmp(argv[1], "packed") == 0 ? GOBLIN_INDEX_PACKED : GOBLIN_INDEX_HASHED;
-    options.mode = strcmp(argv[2], "store") == 0 ? GOBLIN_MODE_STORE : GOBLIN_MODE_CACHE;
+    options.mode = mode_of(argv[2]);
     struct goblin *store = NULL;
     must(goblin_open(&store, &options, NULL));
     must(goblin_put(store, GOBLIN_LITERAL("cleared"), value(1), NULL, NULL));

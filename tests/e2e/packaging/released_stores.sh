@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Every store in tests/releases, written by the release that its folder names, opens whole, passes
-# a check, keeps its index, and takes new objects without losing old ones. Every backup there
+# a check, keeps its index and its mode, and takes new objects without losing old ones. Every backup there
 # restores whole.
 set -euo pipefail
 releases=$GOBLIN_SOURCE/tests/releases
@@ -38,6 +38,11 @@ for archive in "$releases"/*/*.tar.xz; do
     [[ $name != packed-* ]] || packed=1
     "$GOBLIN" stats "$dirs" >report
     grep -Eq "^packed_index +$packed\b" report
+    store=1 volatile=0
+    [[ $name != *cache-* ]] || store=0
+    [[ $name != *volatile-* ]] || volatile=1
+    grep -Eq "^store_mode +$store\b" report
+    grep -Eq "^volatile_mode +$volatile\b" report
     rm -rf "$name"
     echo "${archive#"$releases"/}: $(wc -l <"$expected") objects are whole"
 done

@@ -333,9 +333,12 @@ def manual_record():
     record(output, "twins", "cache", "packed", "killed")
     record(output, "redis", "cache", "hashed", "killed")
     record(output, "redis", "store", "packed", "closed")
+    record(output, "redis", "volatile", "hashed", "closed")
+    record(output, "tables", "volatile", "packed", "killed")
+    record(output, "full", "volatile", "hashed", "closed")
     record(output, "full", "cache", "hashed", "closed")
     record(output, "full", "store", "packed", "closed")
-    for mode, index in itertools.product(("cache", "store"), ("hashed", "packed")):
+    for mode, index in itertools.product(("cache", "store", "volatile"), ("hashed", "packed")):
         record(output, "full", mode, index, "killed")
 
 

@@ -16,6 +16,7 @@ FOREVER_S = 2_000_000_000
 DATA = random.Random(3).randbytes(1000) * 40
 RANGE = "bytes=0-39999"
 NOWHERE = "http://127.0.0.1:1"
+MODIFIED = "Last-Modified: Mon, 01 Jan 2001 00:00:00 GMT"
 
 
 def answer(o):
@@ -46,6 +47,13 @@ class Cache(Rig):
             subprocess.run(["tar", "xf", archive], cwd=self.work, check=True)
         self.restart(replace_store, "--origin-moved-from", NOWHERE, *more)
 
+    def postpone_expiry(self, prefix=""):
+        """Keeps objects for years, which no option can do. That also makes their responses young."""
+        goblin, store = os.environ["GOBLIN"], self.work + "/store"
+        keys = [json.loads(line)["key"] for line in subprocess.check_output([goblin, "ls", store, "--json"]).splitlines()]
+        keys = [key for key in keys if key.startswith(prefix)]
+        subprocess.run([goblin, "touch", store, "--ttl", f"{FOREVER_S}s", *keys], check=True)
+
     def pack(self, name):
         """The origin's port differs in each run, so the store is first moved to a fixed one."""
         there, type(self).there = self.there, NOWHERE
@@ -62,7 +70,18 @@ class Proxy(Cache):
         self.ask("/paged", {"Range": RANGE})
         self.stored("/whole")
         self.until(lambda: self.ask("/paged", {"Cache-Control": "only-if-cached"}).status == 200)
+        self.script(lambda o: o.reply(DATA, MODIFIED, control=None))
+        self.ask("/dated")
+        self.settle()
+        self.restart(lambda: self.postpone_expiry("/dated"))
         self.pack("proxy.txz")
+
+    def test_a_lifetime_that_0_7_guessed_counts_as_stale(self):
+        self.unpack(RELEASES / "0.7/proxy.txz")
+        self.script(lambda o: o.reply(b"", status=304, control=None))
+        for _ in range(2):
+            self.assertEqual(self.ask("/dated").body, DATA)
+        self.assertEqual([fields["If-Modified-Since"] for _, _, fields in self.seen], [MODIFIED.split(": ")[1]] * 2)
 
     def test_all_is_served_from_the_store_but_the_pages_of_0_3(self):
         for archive in self.archives("proxy.txz"):
@@ -83,7 +102,18 @@ class Origin(Cache):
         for target in "/whole", "/moved":
             self.ask(target)
             self.stored(target)
+        self.script(lambda o: o.reply(b"", "Location: /file", status=302, control=f"max-age={FOREVER_S}")
+                    if o.target == "/dated" else o.reply(DATA, MODIFIED, control=None))
+        self.ask("/dated")
+        self.settle()
+        self.restart(lambda: self.postpone_expiry("dated"))
         self.pack("origin.txz")
+
+    def test_a_guess_that_0_7_wrote_into_the_headers_is_fetched_again(self):
+        self.unpack(RELEASES / "0.7/origin.txz", "--origin-redirects", "1")
+        self.script(lambda o: o.reply(b"members only", status=401, control=None))
+        self.assertEqual((self.ask("/moved").body, self.ask("/dated").status), (DATA, 401))
+        self.assertEqual([fields["If-Modified-Since"] for _, _, fields in self.seen], [None])
 
     def test_all_is_served_from_the_store_if_no_redirects_are_followed(self):
         for archive in RELEASES.glob("*/origin.txz"):
@@ -107,12 +137,6 @@ class S3(Cache):
         bucket.objects.update(whole=DATA, paged=DATA, changed=DATA)
         self.script(bucket.answer)
         return bucket
-
-    def postpone_expiry(self):
-        """No option makes --s3 keep an object for years."""
-        goblin, store = os.environ["GOBLIN"], self.work + "/store"
-        keys = [json.loads(line)["key"] for line in subprocess.check_output([goblin, "ls", store, "--json"]).splitlines()]
-        subprocess.run([goblin, "touch", store, "--ttl", f"{FOREVER_S}s", *keys], check=True)
 
     def manual_record(self):
         self.restart(lambda: None, "--s3-ttl", "1h")
