@@ -70,9 +70,8 @@ class Settings(Case):
         self.assertEqual(start("--config=ini", GOBLIN_ADMIN=""), "file file.http")
         redis = ["--redis=unix:./redis", "--auth-file=passwords"]
         self.assertEqual(start(*redis), "image image.admin image.http redis")
-        self.assertIn("set GOBLIN_HTTP= to turn it off", self.log())
+        self.assertNotIn("restricted", self.log())  # a unix socket needs no credential
         self.assertEqual(start(*redis, GOBLIN_HTTP=""), "image image.admin redis")
-        self.assertNotIn("GOBLIN_HTTP", self.log())
 
     def test_serve_turns_its_cache_into_a_store(self):
         for store, more in (("a", []), ("b,c", []), ("d", ["--store-size", "24M"])):

@@ -24,7 +24,7 @@ refuses() { # code, what is said, arguments...
 printf 'read a-token-that-may-read\nwrite a-token-that-may-write\n' >tokens
 echo a-token-that-may-read >token
 echo wrong >wrong
-serve --http-tokens tokens --http "$work/socket" --memcache 127.0.0.1:0
+serve --http-tokens tokens --http "$work/socket" --memcache 127.0.0.1:0 --open memcache
 http=$(sed -n "s/^http \(127.*\)/\1/p" ports)
 expect 201 -T tokens -H 'Authorization: Bearer a-token-that-may-write' "http://$http/one"
 for _ in 1 2 3; do

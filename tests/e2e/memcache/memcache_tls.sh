@@ -141,7 +141,7 @@ client "$tls" one.example slow
 returns_memory
 
 # ---- clients' certificates -----------------------------------------------------------------------
-serve_memcache --memcache-client-ca ours.pem
+serve_memcache --memcache-client-ca ours.pem --open http
 client "$tls" one.example somebody client.pem client.key
 client "$tls" one.example nobody
 client "$tls" one.example nobody stranger.pem stranger.key

@@ -61,7 +61,7 @@ ask "$port" "set big 0 0 1048577\r\n$(head -c 1048577 /dev/zero | tr '\0' x)\r\n
 stop
 [ -z "$(ls tmp)" ] || fail "the scratch store is left: $(ls tmp)"
 
-# ext_path is the store, which outlives its server; -I lets values be larger; -P.
+# ext_path is the store, which can outlive its server; -I lets values be larger; -P.
 start -l 127.0.0.1:0 -m 32 -I 2m -P "$work/pid" -o "ext_path=$work/store:256M,ext_threads=2"
 [ "$(cat pid)" = "$pid" ] || fail "the pid file says $(cat pid), not $pid"
 printf 'set k 0 0 1500000\r\n%s\r\nquit\r\n' "$(head -c 1500000 /dev/zero | tr '\0' y)" >large
@@ -71,7 +71,7 @@ cat large >&3
 exec 3>&-
 stop
 [ ! -e pid ] || fail 'the pid file is left'
-start -l 127.0.0.1:0 -m 32 -I 2m -F -X -W -o "ext_path=$work/store:256M"
+start -l 127.0.0.1:0 -m 32 -I 2m -F -X -W -o "ext_path=$work/store:256M,max_downtime=1h"
 ask "$port" 'get k\r\n' "$(printf 'VALUE k 0 1500000\n%s\nEND' "$(head -c 1500000 /dev/zero | tr '\0' y)")"
 ask "$port" 'flush_all\r\n' 'CLIENT_ERROR flush_all not allowed'
 stop

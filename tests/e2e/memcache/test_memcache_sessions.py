@@ -25,7 +25,7 @@ def expect(got, wanted):
 
 def start(*options, size='128M'):
     return wire.Server([GOBLIN, 'memcached'], f'{WORK}/socket', '-t', '2', '--test-clock',
-                       '-o', f'ext_path={STORE}:{size}', *options)
+                       '-e', f'{WORK}/memory', '-o', f'ext_path={STORE}:{size}', *options)
 
 
 def statuses(connection, data):

@@ -188,14 +188,14 @@ def test_a_check_agrees_with_the_start(site):
         fleet.publish([spare])
         expect_start(listed)
         # A store that has never had a map:
-        for options, message in ([], "lose all its keys"), (["--store-mode", "store"], "is in store mode"):
+        for options, message in (["--store-mode", "cache"], "lose all its keys"), (["--store-mode", "store"], "is in store mode"):
             unmapped.line, line = [word for word in unmapped.line if word not in ("--redis-slots", fleet.path)], unmapped.line
             unmapped.start(*options)
             expect(unmapped.redis("SET", "a", 1), "OK")
             unmapped.process.stop()
             unmapped.line, unmapped.process = line, None
             expect_refusal(unmapped, message)
-            if not options:  # a start that empties the cache has no keys to lose
+            if "cache" in options:  # a start that empties the cache has no keys to lose
                 expect(goblin(*unmapped.line[1:], "--max-downtime", 0, "--check-config").returncode, 0)
 
 

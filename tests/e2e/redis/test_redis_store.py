@@ -100,7 +100,7 @@ def test_a_backup_keeps_types_databases_and_expiry(site):
 def test_logins_over_tls_follow_the_file(site):
     d = pathlib.Path(site.directory)
     (d / "users").write_text("default:dummy-one\napp:dummy:two\n")
-    anonymous = site.start("--auth-file", d / "users", *tls_options(d), "--access-log", d / "access")
+    anonymous = site.start("--auth-file", d / "users", "--open", "http", *tls_options(d), "--access-log", d / "access")
     redis = Client(site.process.ports["redis-tls"], ssl.create_default_context(cafile=d / "pem"))
     for command in "GET k", "MULTI", "HELLO 3", "EVAL return 0":
         expect_error(redis(*command.split()), "NOAUTH")

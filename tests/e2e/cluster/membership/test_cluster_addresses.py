@@ -65,7 +65,7 @@ def a_wrong_grpc_address_shows(nodes):
     await_line(node, f' warning .*does not serve gRPC at its recorded address {recorded}')
     restart(node, grpc_forwarded=recorded)
     await_verdict(nodes)
-    restart(node, grpc=f':{port}' if ISOLATED else recorded, grpc_forwarded=None)
+    restart(node, grpc=f':{port}' if ISOLATED else recorded, grpc_forwarded=None, open='grpc')
     await_verdict(nodes)
     readdress(nodes, f'{node.at("peer-listen")},127.0.0.1:{next(ports)}')
     await_verdict(nodes, reason)

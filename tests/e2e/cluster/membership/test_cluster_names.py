@@ -21,7 +21,7 @@ goblin, work = GOBLIN, WORK
 MOUNT_HOSTS = 'mount --bind "$0" /etc/hosts && exec "$@"'
 
 
-def start(name, listed, etc_hosts, size='128M', prefix=()):
+def start(name, listed, etc_hosts, size='128M', prefix=(), options=('--open=http,grpc',)):
     host = types.SimpleNamespace(id=name, dir=f'{work}/{name}')
     with open(host.dir + '.hosts', 'w', encoding='utf-8') as file:
         file.write(etc_hosts)
@@ -29,7 +29,7 @@ def start(name, listed, etc_hosts, size='128M', prefix=()):
     host.process = Server(
         [*prefix, 'unshare', '-m', 'sh', '-c', MOUNT_HOSTS, host.dir + '.hosts', goblin,
          'cluster', 'start', host.dir, '--hosts', listed, '--size', size, '--memory=64M', '--',
-         '--peer-plain', '--threads=1', f'--election-timeout={ELECTION}'],
+         '--peer-plain', '--threads=1', f'--election-timeout={ELECTION}', *options],
         env={**os.environ, 'HOSTNAME': name}, log=host.dir + '.log')
     return host
 
@@ -91,4 +91,9 @@ def test_debian_hosts_found_a_cluster_and_resize():
             stop(elm)
         for line in 'disk from 128.* to 160', r'the data: \d+% of', 'resize is finished':
             await_line(elm, line)
+        elm = start('elm', 'elm oak', '127.0.1.1 elm\n10.9.0.2 oak\n', '160M', options=())
+        until('health with the default ports on loopback', lambda: all(
+            json.loads(request(at, '/_cluster'))['verdict'] == 'healthy' for at in ('127.0.0.1', '10.9.0.2')))
+        await_line(elm, r'restricted listener=http address=127\.0\.0\.1:8080')
+        stop(elm)
         stop(oak)

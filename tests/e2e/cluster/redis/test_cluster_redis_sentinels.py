@@ -97,7 +97,7 @@ def options_are_checked(node):
     program.refuses(USAGE, 'needs a --redis-tls', *both, '--redis-sentinel-tls', ':0')
     for address in 'h:1+', 'h:1+2+3', 'h:1/2/3', 'h:1+2/3+4', 'h:1+70000', 'h+1':
         program.refuses(USAGE, '--redis-announce', *both, '--redis-announce', address)
-    assert 'warning: --redis-sentinel :0' in program.attempt(*both, '--redis-announce', 'h:1/2+3/4').stderr
+    program.insist(*both, '--redis-announce', 'h:1/2+3/4')  # a Sentinel reaches no key, and needs no --open
     assert '--redis-sentinel' not in program.attempt(*both, '--auth-file', f'{work}/passwords').stderr
 
 

@@ -95,7 +95,7 @@ class Twemproxy(Fleet):
 
     def test_a_killed_node_keeps_what_was_invalidated_before(self):
         self.assertEqual(self.nodes[0].stop(), 0)
-        node = self.bring_back()
+        node = self.bring_back("-o", "max_downtime=3600")
         deleted, replaced, untouched = (self.share[i:-1:3] for i in range(3))
         self.assertEqual({self.client.ask(f"delete {key}") for key in deleted}, {"DELETED"})
         self.assertEqual({self.client.set(key, "new") for key in replaced}, {"STORED"})

@@ -46,7 +46,7 @@ class Indexes(Case):
         self.check_serve("store", "--store", f"{self.work}/store", "--store-size", "64M")
 
     def test_memcached(self):
-        self.check_switches(lambda *options: self.start("-o", f"ext_path={self.work}/store:64m", *options),
+        self.check_switches(lambda *options: self.start("-o", f"ext_path={self.work}/store:64m,max_downtime=1h", *options),
                             "store", ["-o", "index=packed"], ["-o", "index=hashed"])
 
     def test_a_node_applies_it_to_its_data_store(self):

@@ -110,7 +110,7 @@ class Starting(Case):
                 client.close()
 
     def test_a_store_beside_the_file_of_memcached_is_found_again(self):
-        for options in (["-e", f"{self.work}/memory"], ["-o", f"ext_path={self.work}/ext:64m"]):
+        for options in (["-e", f"{self.work}/memory"], ["-o", f"ext_path={self.work}/ext:64m,max_downtime=1h"]):
             write(f"{self.work}/ext", "")
             server = self.start(*options)
             self.check_serves(server.port)
@@ -193,7 +193,7 @@ class Restarting(Case):
         self.assertEqual(self.connect(self.serve().port).get("key"), "value")
 
     def test_durability_written_survives_a_kill(self):
-        options = ["-o", f"ext_path={self.work}/store:64m,durability=written"]
+        options = ["-o", f"ext_path={self.work}/store:64m,durability=written,max_downtime=1h"]
         server = self.start(*options)
         self.check_serves(server.port)
         server.stop(signal.SIGKILL)

@@ -152,7 +152,7 @@ class NeverBack(Case):
         for life in range(lives):
             # With more memory, recovery has room for what the last life evicted.
             memory = "16" if life % 2 == 0 and "-M" not in options else "64"
-            server = self.start("-m", memory, "-t", str(rng.randint(1, 2)), *options)
+            server = self.start("-m", memory, "-t", str(rng.randint(1, 2)), "-e", f"{self.work}/memory", *options)
             options = [*options, *later] if life == 0 else options
             model.text, model.binary = self.connect(server.port), self.connect(server.port)
             for key in rng.sample(KEYS, len(KEYS) // 2) if life < lives - 1 else KEYS:
