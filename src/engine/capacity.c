@@ -39,7 +39,6 @@
 struct capacity_model {
     const struct goblin *store;
     struct gb_memory_plan plan;
-    bool evicts;             /* the objects are evicted when the memory is full, as in a cache */
     uint64_t read_bytes;     /* the memory of all readers */
     uint64_t bare_bytes;     /* an item without resident bytes */
     uint64_t resident_bytes; /* an item with the resident bytes of a new object */
@@ -79,8 +78,6 @@ static struct capacity_model make_model(struct goblin *store,
     struct capacity_model model = {
         .store = store,
         .plan = store->budget.plan,
-        .evicts = store->options.mode == GOBLIN_MODE_CACHE ||
-                  (store->options.mode == GOBLIN_MODE_VOLATILE && workload->expires),
         .read_bytes = gb_reader_planned_bytes(store, &reader, workload->readers),
         .bare_bytes = gb_shape_footprint(&shape),
         .coded_bytes = ENTRY_HEADER_BYTES + workload->key_bytes - workload->shared_key_bytes,
@@ -88,6 +85,10 @@ static struct capacity_model make_model(struct goblin *store,
     model.entry_bytes = model.coded_bytes + stub_bytes(store, workload);
     /* The first key of each leaf shares nothing. */
     model.entry_bytes += workload->shared_key_bytes * model.entry_bytes / GB_KEYTREE_VALUE_LEAF;
+    /* A volatile store is a cache for objects with an expiry. */
+    if (store->options.mode == GOBLIN_MODE_VOLATILE && workload->expires) {
+        model.plan.is_cache = true;
+    }
     if (!has_mapped_shadows(store)) {
         model.plan.shadows_bytes = 0;
     }
@@ -117,7 +118,7 @@ static bool fits_hashed(const struct capacity_model *model, uint64_t count)
     const struct gb_key_memory keys = {.table_bytes = count * GB_SLOT_BYTES,
                                        .item_bytes = count * model->bare_bytes,
                                        .expiry_bytes = count * model->expiry_bytes};
-    if (!model->evicts) {
+    if (!model->plan.is_cache) {
         return gb_memory_plan_holds(&model->plan, &keys, model->read_bytes);
     }
     /* Unless the options demand the ordered set, a cache drops it to make space for keys. */
@@ -140,7 +141,7 @@ static bool fits_packed(const struct capacity_model *model, uint64_t count)
     filled -= gb_min(filled, (uint64_t)model->store->lane_count * plan->arena_block_bytes);
     uint64_t each = model->resident_bytes + model->entry_bytes * GROWING_PERCENT / 100;
     keys.table_bytes = gb_memory_plan_packed_table_bytes(count, each, filled);
-    if (!model->evicts) {
+    if (!model->plan.is_cache) {
         return gb_memory_plan_holds(plan, &keys, model->read_bytes);
     }
     return fits_in_cache(model, &keys, entries + gb_memory_share(GB_MEMORY_TREE_NODES, entries), 0);

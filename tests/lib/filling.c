@@ -140,20 +140,21 @@ static bool check_store(struct gb_fixture *fixture, const struct goblin_workload
     return slow_error >= -0.05 && error <= 0.05;
 }
 
-void gb_filling_check_grid(struct gb_fixture *fixture, const struct gb_filling_layout *layouts,
-                           size_t count, const struct goblin_workload *workload)
+void gb_filling_check_mode(struct gb_fixture *fixture, const struct gb_filling_layout *layouts,
+                           size_t count, const struct goblin_workload *workload,
+                           enum goblin_mode mode)
 {
     struct goblin_options *options = &fixture->options;
+    options->mode = mode;
     options->size_bytes = GB_GIB;
     options->segment_bytes = 4 * GB_MIB;
     bool all_hold = true;
-    for (size_t i = 0; i < 12 * count; i++) {
+    for (size_t i = 0; i < 4 * count; i++) {
         bool is_packed = (i & 1) != 0;
         bool is_server = (i & 2) != 0;
         options->create = true;
-        options->memory_bytes = layouts[i / 12].memory_bytes;
-        options->lanes = layouts[i / 12].lanes;
-        options->mode = (enum goblin_mode)(i / 4 % 3);
+        options->memory_bytes = layouts[i / 4].memory_bytes;
+        options->lanes = layouts[i / 4].lanes;
         options->index = is_packed ? GOBLIN_INDEX_PACKED : GOBLIN_INDEX_HASHED;
         options->defer_listing = is_server;
         options->shrink_reserve = options->catch_sigbus = is_server;
@@ -165,4 +166,11 @@ void gb_filling_check_grid(struct gb_fixture *fixture, const struct gb_filling_l
         }
     }
     assert_true(all_hold);
+}
+
+void gb_filling_check_grid(struct gb_fixture *fixture, const struct gb_filling_layout *layouts,
+                           size_t count, const struct goblin_workload *workload)
+{
+    gb_filling_check_mode(fixture, layouts, count, workload, GOBLIN_MODE_CACHE);
+    gb_filling_check_mode(fixture, layouts, count, workload, GOBLIN_MODE_STORE);
 }

@@ -2,7 +2,7 @@
 
 The log line has two estimates: the number of objects whose keys fit in the memory, and the value
 size from which the disk fills before the memory does. The tests fill real servers until they evict
-or refuse an object, and compare. They cover both modes (a full cache evicts, and a full store
+or refuse an object, and compare. They cover all modes (a full cache evicts, and a full store
 refuses), both kinds of index, and several numbers of lanes, the parallel logs of a store. The
 comparison for store mode is in test_capacity_store.py.
 
@@ -61,6 +61,15 @@ def expect_estimates_within_5_percent(site, mode):
 
 def test_as_many_objects_fit_into_a_cache(site):
     expect_estimates_within_5_percent(site, "cache")
+
+
+def test_as_many_objects_fit_into_a_volatile_store(site):
+    for index in INDEXES:
+        site.start("--memory", "32M", "--index", index, size="1G", store=index, mode=None)
+        estimate, count = logged(site)[-1][0], fill(site, 1, "volatile")
+        print(f"  {index}: {count} objects, estimated {estimate}")
+        assert abs(estimate / count - 1) <= 0.05
+        site.process.stop()
 
 
 def test_the_advised_memory_takes_a_new_key(site):
