@@ -340,6 +340,16 @@ static struct goblin_slice page_key(struct gb_origin_fill *fill)
                               fill->paging.page_fill.page.first / record->page_bytes);
 }
 
+/* A page has no lifetime of its own. But a volatile store evicts only objects with an expiry, so
+ * there it gets one that is ten years away. */
+static struct goblin_put_options page_options(const struct gb_origin_fill *fill)
+{
+    constexpr int64_t DISTANT_MS = INT64_C(3650) * 86400 * 1000;
+    const bool is_volatile = fill->loop->context->mode == GOBLIN_MODE_VOLATILE;
+    return (struct goblin_put_options){.expires_ms =
+                                           is_volatile ? fill->loop->wall_ms + DISTANT_MS : 0};
+}
+
 static void put_page(struct gb_origin_fill *fill)
 {
     const struct gb_origin_span page = fill->paging.page_fill.page;
@@ -347,6 +357,7 @@ static void put_page(struct gb_origin_fill *fill)
         .kind = GB_CHANGE_PUT,
         .key = page_key(fill),
         .value = {fill->window.bytes + page.first % fill->window.size, page.end - page.first},
+        .options = page_options(fill),
         .done = on_put_done,
         .arg = fill,
     };
@@ -399,6 +410,7 @@ static void begin_stream(struct gb_origin_fill *fill)
     fill->stream.backend = (struct gb_stream){
         .key = page_key(fill),
         .size = page.end - page.first,
+        .options = page_options(fill),
         .done = on_stream_done,
         .gone = on_stream_gone,
         .arg = fill,

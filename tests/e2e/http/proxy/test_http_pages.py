@@ -373,6 +373,21 @@ class PagesLargerThanWindows(Paged):
             self.until(lambda: self.ask(self.path + str(number), only).status == 206, "page 0 to be stored")
 
 
+class BesideRedis(Paged):
+    """With Redis, a new store is volatile, and evicts only objects that have an expiry."""
+    size_option = "32M"
+
+    @classmethod
+    def start(cls, *more):
+        super().start(*more, "--redis", cls.work + "/redis")
+
+    def test_pages_are_evicted(self):
+        self.assertEqual(self.metric("volatile_mode"), 1)
+        for page in range(64):
+            self.until(lambda at=page: self.read(at * MIB, MIB) and self.has_page(at), f"page {page} to be stored")
+        self.assertEqual(self.metric("lasting_objects"), 0)
+
+
 class Crowd(Paged):
     more = "--admin", "0", "--origin-timeout", "10m", "--stall-timeout", "10m", "--threads", "2"
 
