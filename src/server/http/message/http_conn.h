@@ -177,7 +177,6 @@ struct gb_http {
     struct gb_origin *origin;      /* NULL: the server has no origin */
     struct gb_tokens *tokens;      /* NULL: no access control */
     struct gb_s3_keyring *s3_keys; /* NULL: the origin is not S3 */
-    bool warned_of_host;           /* warned that an S3 request's host name may contain a bucket */
     struct gb_tls *tls;            /* NULL: no certificates */
     unsigned refs;                 /* one for each connection, and one until the protocol stops */
     unsigned kept_bodies;          /* that occupy a request of the reader: GB_HTTP_WHOLE_KEPT */

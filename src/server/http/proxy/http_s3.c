@@ -111,18 +111,6 @@ static struct gb_s3_error accept_request(struct gb_http_conn *conn,
     return error;
 }
 
-/* Logs, once per loop, that a host name may contain a bucket. Without --s3-domain, the server
- * cannot distinguish "bucket.cache.example" from a name of the cache itself. */
-static void warn_of_host(struct gb_http *http, struct gb_http_text host)
-{
-    if (memchr(host.at, '.', host.len) != NULL && !http->warned_of_host) {
-        http->warned_of_host = true;
-        const struct gb_log_field field[] = {GB_LOG_TEXT(
-            "hint", "a bucket in the host name is ignored; name this server with --s3-domain")};
-        gb_log_event(http->loop->log, GOBLIN_LOG_WARN, "s3_host_unknown", field, 1);
-    }
-}
-
 /* Extracts the bucket from the request's host name. Leaves `bucket` empty if the bucket is in the
  * path. */
 static struct gb_s3_error read_host(struct gb_http_conn *conn, char bucket[GB_S3_BUCKET_MAX + 1])
@@ -133,12 +121,12 @@ static struct gb_s3_error read_host(struct gb_http_conn *conn, char bucket[GB_S3
     if (kind == GB_S3_HOST_BAD_BUCKET) {
         return (struct gb_s3_error){400, "InvalidBucketName", "the host name has no valid bucket"};
     }
-    if (kind == GB_S3_HOST_UNKNOWN && domains.count > 0) {
+    /* Without a domain, "logs.cache.example" may be the cache, or its bucket "logs". */
+    const struct gb_http_text host = request->fields.host;
+    if (kind == GB_S3_HOST_UNKNOWN &&
+        (domains.count > 0 || memchr(host.at, '.', host.len) != nullptr)) {
         return (struct gb_s3_error){400, "InvalidRequest",
                                     "the host name is not below any --s3-domain of this cache"};
-    }
-    if (kind == GB_S3_HOST_UNKNOWN) {
-        warn_of_host(conn->http, request->fields.host);
     }
     return GB_S3_OK;
 }

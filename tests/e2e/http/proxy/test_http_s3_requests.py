@@ -147,9 +147,12 @@ class Hosts(S3):
 
 
 class Requests(S3):
-    def test_without_domains_any_other_name_is_the_caches_own(self):
+    def test_without_domains_only_a_name_that_cannot_hold_a_bucket_is_served(self):
         self.cache("/b/plain")
-        self.assertEqual(self.send("/b/plain", fields={"host": "cache.example"}).body, b"old /b/plain")
+        self.assertEqual(self.send("/b/plain", fields={"host": "cache:9000"}).body, b"old /b/plain")
+        refused = self.send("/b/plain", fields={"host": "logs.cache.example"})
+        self.assertEqual(refused.status, 400)
+        self.assertIn(b"--s3-domain", refused.body)
 
     def test_a_raw_plus_means_what_it_means_at_the_origin(self):
         for self.plus, other in ("+", " "), (" ", "+"):
