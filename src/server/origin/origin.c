@@ -269,6 +269,11 @@ bool gb_origin_trusts(const struct gb_origin *origin, struct gb_http_text addres
     return false;
 }
 
+bool gb_origin_writes_scheme(const struct gb_origin_options *options)
+{
+    return options->preserve_host || options->trusted_proxy_count > 0;
+}
+
 const char *gb_origin_name(const struct gb_origin *origin)
 {
     return origin->name;

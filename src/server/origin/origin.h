@@ -61,6 +61,9 @@ struct gb_origin_options {
     struct gb_s3_domains s3_domains;
 };
 
+/* Returns whether the cache writes X-Forwarded-Proto itself, instead of forwarding the client's. */
+bool gb_origin_writes_scheme(const struct gb_origin_options *options);
+
 /* Validates the options. Errors: GOBLIN_EOPTION, explained in `error`; -ENOMEM. */
 int gb_origin_check(const struct gb_origin_options *options, struct goblin_error *error);
 

@@ -25,10 +25,12 @@
  *
  * Threads: the event loop that runs the fill.
  */
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/macros.h"
 #include "server/origin/origin_head_reservation.h"
 #include "server/origin/origin_internal.h"
 #include "server/origin/origin_path_rules.h"
@@ -270,6 +272,58 @@ static bool is_blank(const char *bytes, size_t len)
     return len == 0 || bytes[0] == '\n' || (len > 1 && bytes[0] == '\r' && bytes[1] == '\n');
 }
 
+static bool append_line(struct gb_origin_fill *fill, const char *bytes, size_t len)
+{
+    struct gb_origin_response *response = &fill->response;
+    if (!gb_origin_fill_reserve_head(fill, response->len + len)) {
+        return false;
+    }
+    while ((bytes[0] == ' ' || bytes[0] == '\t') && response->len > 0 &&
+           is_blank(response->bytes + response->len - 1, 1)) {
+        response->len--; /* unfold: remove the line end before a continuation line */
+        if (response->len > 0 && response->bytes[response->len - 1] == '\r') {
+            response->len--;
+        }
+    }
+    gb_origin_head_add(response->bytes + response->len, bytes, len);
+    response->len += len;
+    return true;
+}
+
+/* Web frameworks take the site's name, scheme or path from these request headers, and do not list
+ * them in Vary. */
+static const char *const site_headers[] = {
+    "Forwarded",         "X-Forwarded-Host",       "X-Forwarded-Port", "X-Forwarded-Prefix",
+    "X-Forwarded-Proto", "X-Forwarded-Scheme",     "X-Forwarded-Ssl",  "X-Original-URL",
+    "X-Rewrite-URL",     "X-HTTP-Method-Override",
+};
+
+/* Makes a response vary by those of the site headers that its client has sent, so that a forged one
+ * changes no other client's page. Returns false if the headers no longer fit. */
+static bool vary_by_site_headers(struct gb_origin_fill *fill, long status)
+{
+    const struct gb_origin_options *options = &fill->origin->options;
+    const struct gb_http_text lines = {fill->response.bytes, fill->response.len};
+    /* A 304 without Vary leaves the stored one in place, which an added line would replace. */
+    if (!options->proxy || options->s3 || gb_origin_is_unstored(fill) ||
+        (status == 304 && gb_origin_head_find(lines, GB_HTTP_TEXT("Vary")).at == nullptr)) {
+        return true;
+    }
+    for (size_t i = 0; i < GB_ARRAY_LEN(site_headers); i++) {
+        const char *name = site_headers[i];
+        if (gb_origin_head_find(fill->request.lines, gb_http_text_of(name)).at == nullptr ||
+            (gb_origin_writes_scheme(options) && strcmp(name, "X-Forwarded-Proto") == 0)) {
+            continue;
+        }
+        char line[40];
+        const size_t len = (size_t)snprintf(line, sizeof(line), "Vary: %s\r\n", name);
+        if (!gb_origin_head_reservation_add_line(fill, len) || !append_line(fill, line, len)) {
+            return false;
+        }
+    }
+    return true;
+}
+
 /* Collects the response's headers, one line per call (CURLOPT_HEADERFUNCTION). libcurl also passes
  * the lines of interim responses, of redirects and of trailers. Returning 0 ends the transfer. */
 size_t gb_origin_response_on_header(char *bytes, size_t size, size_t count, void *arg)
@@ -290,18 +344,9 @@ size_t gb_origin_response_on_header(char *bytes, size_t size, size_t count, void
         return len;
     }
     if (!is_blank(bytes, len)) {
-        if (!gb_origin_fill_reserve_head(fill, fill->response.len + len)) {
+        if (!append_line(fill, bytes, len)) {
             return 0;
         }
-        while ((bytes[0] == ' ' || bytes[0] == '\t') && fill->response.len > 0 &&
-               is_blank(fill->response.bytes + fill->response.len - 1, 1)) {
-            fill->response.len--; /* unfold: remove the line end before a continuation line */
-            if (fill->response.len > 0 && fill->response.bytes[fill->response.len - 1] == '\r') {
-                fill->response.len--;
-            }
-        }
-        gb_origin_head_add(fill->response.bytes + fill->response.len, bytes, len);
-        fill->response.len += len;
         return len;
     }
     /* A blank line ends the headers. */
@@ -314,6 +359,9 @@ size_t gb_origin_response_on_header(char *bytes, size_t size, size_t count, void
     }
     if (status < 200) {
         return len;
+    }
+    if (!vary_by_site_headers(fill, status)) {
+        return 0;
     }
     /* Positive for a redirect that is followed, and negative for an error. */
     const int followed = gb_origin_redirects_on_head(fill, (int)status);

@@ -54,14 +54,6 @@ static inline bool is_name(struct gb_http_text name, const char *other)
     return gb_http_text_same_name(name, gb_http_text_of(other));
 }
 
-/* Returns whether the cache writes X-Forwarded-Proto itself. Otherwise a proxy forwards the
- * client's header unchanged. */
-static bool writes_scheme(const struct gb_http_conn *conn)
-{
-    const struct gb_origin_options *options = gb_origin_options(conn->http->origin);
-    return options->preserve_host || options->trusted_proxy_count > 0;
-}
-
 /* Returns whether Accept-Encoding is reduced to a canonical list, so that more clients share a
  * variant. Signed and S3 requests are exempt. */
 static bool reduces_encodings(const struct gb_http_conn *conn)
@@ -105,7 +97,8 @@ static unsigned choose_block(const struct gb_http_conn *conn, struct gb_http_tex
         return origin->client.signed_parts >= GB_ORIGIN_SIGNED_FIELDS && !framed ? LINES : ALL;
     }
     if (is_name(name, "Host") || is_name(name, "Via") || is_name(name, "X-Forwarded-For") ||
-        (is_name(name, "X-Forwarded-Proto") && writes_scheme(conn)) ||
+        (is_name(name, "X-Forwarded-Proto") &&
+         gb_origin_writes_scheme(gb_origin_options(conn->http->origin))) ||
         !gb_origin_head_passes(all, name)) {
         return ALL;
     }
@@ -161,7 +154,7 @@ static void add_site(const struct gb_http_conn *conn, struct header_block *lines
     if (gb_origin_options(conn->http->origin)->preserve_host && conn->request.fields.host.len > 0) {
         add_line(lines, GB_HTTP_TEXT("Host"), conn->request.fields.host);
     }
-    if (writes_scheme(conn)) {
+    if (gb_origin_writes_scheme(gb_origin_options(conn->http->origin))) {
         add_line(lines, GB_HTTP_TEXT("X-Forwarded-Proto"),
                  gb_http_origin_is_secure(conn) ? GB_HTTP_TEXT("https") : GB_HTTP_TEXT("http"));
     }

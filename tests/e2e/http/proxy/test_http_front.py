@@ -80,6 +80,31 @@ class OtherFamilies(Front):
 
 
 class Headers(Front):
+    def test_a_header_that_names_the_site_changes_no_other_clients_page(self):
+        for name in "X-Forwarded-Host", "x-forwarded-proto", "Forwarded", "X-Original-URL", "X-HTTP-Method-Override":
+            self.echo(name, "Vary: Accept-Language")
+            for _ in range(2):
+                self.assertEqual(self.send("/" + name, (name, "forged"), ("Cache-Control", "no-cache")).body, b"forged")
+                self.await_stored("/" + name, (name, "forged"))
+                self.assertEqual(self.send("/" + name).body, b"none")
+                self.await_stored("/" + name)
+
+    def test_a_validation_keeps_the_variants_of_a_site_apart(self):
+        def answer(o):
+            if o.headers["If-None-Match"]:
+                return o.reply(b"", 'ETag: "1"', *confirmation, status=304, control="max-age=600")
+            body = f"{o.headers['X-Forwarded-Host']} {o.headers['Accept-Language']}".encode()
+            return o.reply(body, 'ETag: "1"', "Vary: Accept-Language", control="max-age=600")
+        self.script(answer)
+        forged = ("X-Forwarded-Host", "forged"), ("Accept-Language", "de")
+        for number, confirmation in enumerate(([], ["Vary: Accept-Language"])):
+            target = f"/validated/{number}"
+            for lines in forged, (*forged, ("Cache-Control", "no-cache")):
+                self.assertEqual(self.send(target, *lines).body, b"forged de")
+                self.await_stored(target, *forged)
+            self.assertEqual(self.send(target, forged[0], ("Accept-Language", "fr")).body, b"forged fr")
+            self.assertEqual(self.send(target, forged[1]).body, b"None de")
+
     def test_accept_encoding_is_reduced_before_it_selects_a_variant(self):
         self.echo("Accept-Encoding", "Vary: Accept-Encoding")
         classes = {
