@@ -213,7 +213,7 @@ int gb_server_check_addresses(const struct gb_server_options *options, const cha
         } else {
             rc = check_tcp(&check, address, GB_LISTEN_PLACES_MAX, error);
         }
-        if (options->listen[i].is_optional) {
+        if (options->listen[i].is_optional && (rc == -EADDRINUSE || rc == -EEXIST)) {
             rc = GOBLIN_OK;
         }
         if (rc >= 0 && check.count > GB_LOOP_LISTENERS_MAX) {

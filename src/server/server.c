@@ -203,7 +203,7 @@ static int open_listeners(struct gb_server *server, struct goblin_error *error)
         const struct gb_server_listen *listen = &options->listen[i];
         struct goblin_error text;
         const int rc = add_listener(server, listen, error);
-        if (rc < 0 && !listen->is_optional) {
+        if (rc < 0 && !(rc == -EADDRINUSE && listen->is_optional)) {
             return rc;
         }
         if (rc < 0) {

@@ -45,7 +45,7 @@ struct gb_server_listen {
     bool admin;
     bool sentinel;
     bool keeps_idle; /* no idle timeout unless limits.idle_ms is set explicitly */
-    /* If the address cannot be opened, the server starts without it, provided that it is a cluster
+    /* If the address is in use, the server starts without it, provided that it is a cluster
      * node or has another listener for clients. */
     bool is_optional;
     char own_address[24]; /* storage for an address on loopback that replaces the given one */

@@ -155,7 +155,7 @@ def loopback_serves_no_other_host():
     near, far = '10.9.9.7', '10.9.9.8'
     for words in (f'address add {near}/32 dev lo', f'route add local {far} dev lo src {near}'):
         subprocess.run(['ip', *words.split()], check=True)
-    nodes = [Node(program, i, f'{work}/far-{i}').configure(ports, 'grpc') for i in (1, 2)]
+    nodes = [Node(program, i, f'{work}/far-{i}').configure(ports, 'grpc', open='grpc') for i in (1, 2)]
     peers = {1: nodes[0].at('peer-listen'), 2: f'{far}:5254'}
     for node in nodes:
         set_option(node, 'peer-plain', 'yes')
@@ -211,7 +211,9 @@ def an_unknown_name_is_a_passing_error():
     words = ('cluster', 'start', f'{work}/unnamed', '--id=1', '--hosts=goblin.invalid',
              '--size=128M', '--memory=64M', '--', '--election-timeout=100ms')
     program.refuses(3, 'peer address goblin.invalid', *words)
-    program.refuses(3, '--http goblin.invalid', *words, f'--peer-listen=127.0.0.1:{next(ports)}')
+    peer = f'--peer-listen=127.0.0.1:{next(ports)}'
+    program.refuses(3, '--http goblin.invalid', *words, peer, '--open=http,grpc')
+    program.refuses(3, '--http goblin.invalid', *words[:-2], '--http=:8080', *words[-2:], peer)
 
 
 def test_an_only_member_may_be_behind_nat():

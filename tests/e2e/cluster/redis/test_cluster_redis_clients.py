@@ -147,10 +147,10 @@ def test_stock_clients_go_on():
     lines = find_clients(work)
     if os.environ.get('CLIENTS_ALL') == 'yes':
         through_failovers(program, work, build_go_client(work))
-    through_failovers(program, work, lines, auth_file=f'{work}/passwords')
+    through_failovers(program, work, lines, auth_file=f'{work}/passwords', open='http,memcache')
     subprocess.run(['openssl', 'req', '-x509', '-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:prime256v1', '-nodes',
                     '-days', '2', '-subj', '/CN=node', '-addext', 'subjectAltName=IP:127.0.0.1', '-keyout', 'key.pem',
                     '-out', 'node.pem'], cwd=work, check=True, capture_output=True)
     through_failovers(program, work, {'redis-py': lines['redis-py']}, 'redis-tls', {'CA_FILE': f'{work}/node.pem'},
-                      certificate=f'{work}/node.pem:{work}/key.pem', auth_file=f'{work}/passwords')
+                      certificate=f'{work}/node.pem:{work}/key.pem', auth_file=f'{work}/passwords', open='http,memcache')
     through_map_changes(work, lines)

@@ -124,7 +124,8 @@ def test_sentinel_listeners():
     ports = free_ports()
     sentinels = 'redis-sentinel', 'redis-sentinel-tls'
     nodes = [Node(program, n, f'{work}/{n}').configure(ports, 'redis', 'redis-tls', *(sentinels if n < 3 else ()),
-                                                       certificate=CERTIFICATE, auth_file=f'{work}/passwords') for n in (1, 2, 3)]
+                                                       certificate=CERTIFICATE, auth_file=f'{work}/passwords',
+                                                       open='http,memcache') for n in (1, 2, 3)]
     for node in nodes:
         node.init('--size=128M', *(f'--member={other.id}={other.at("peer-listen")}' for other in nodes))
     options_are_checked(nodes[0])

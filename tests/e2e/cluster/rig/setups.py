@@ -77,7 +77,8 @@ def secure_node(program, work):
     port = next(ports)
     node = Node(program, 1, f'{work}/secure').configure(
         ports, grpc_tls=f'127.0.0.1:{port}', certificate=f'{work}/node.pem:{work}/node.key',
-        grpc_client_ca=f'{work}/ca.pem', grpc_tokens=f'{work}/tokens', election_timeout=STEADY)
+        grpc_client_ca=f'{work}/ca.pem', grpc_tokens=f'{work}/tokens', election_timeout=STEADY,
+        open='http,memcache')
     node.ports['grpc'] = port
     node.init('--member', f'1={node.at("peer-listen")},{node.at("grpc")}', '--size', '128M')
     node.start()
