@@ -432,7 +432,7 @@ class SmallFileSystem(Spooling):
 @unittest.skipIf(subprocess.run(["unshare", "-rm", "true"], check=False).returncode, "no namespaces")
 class InMemory(Spooling):
     """On tmpfs the spool is memory. It borrows that from the store, and at most a quarter of the 64 MiB."""
-    more, size_option = (*PATIENT, "--redis", "127.0.0.1:0"), "256M"
+    more, size_option = (*PATIENT, "--redis", "127.0.0.1:0", "--store-mode", "cache"), "256M"
 
     @classmethod
     def start(cls, *more):

@@ -36,7 +36,8 @@ def unnamed_bytes(path):
 
 class Base(Rig):
     mode, size_option = "--origin", "64M"
-    more = "--admin", "0", "--threads", "2", "--memcache", "127.0.0.1:0", "--redis", "127.0.0.1:0"
+    more = ("--admin", "0", "--threads", "2", "--memcache", "127.0.0.1:0", "--redis", "127.0.0.1:0",
+            "--store-mode", "cache")
 
     def setUp(self):
         self.ports = [self.server.ports[name] for name in ("http", "admin")]
@@ -158,7 +159,7 @@ class SlowRelay(Base):
 class Refused(Base):
     def test_a_failed_upload_does_not_delay_others(self):
         with socket.create_connection(("127.0.0.1", self.ports[0]), 60) as client:
-            client.sendall(b"PUT /a HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n%x\r\n%s" %
+            client.sendall(b"PUT /a HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n%x\r\n%s" %
                            (len(BODY), BODY[:72 * MIB]))
             waits = self.metric("server_waits_stream_total")
             self.assertEqual(self.ask("/fits", {}, "PUT", pieces(20 * MIB)).status, 201)
@@ -226,7 +227,7 @@ class FullCache(Base):
 
     def test_a_chunked_upload(self):
         with self.keeping(0.75):
-            self.send("http", b"PUT /a HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n%x\r\n%s\r\n0\r\n\r\n" %
+            self.send("http", b"PUT /a HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n%x\r\n%s\r\n0\r\n\r\n" %
                       (len(BODY), BODY))
 
     def upload_together(self, count, size):
@@ -236,7 +237,7 @@ class FullCache(Base):
         def upload(number):
             with socket.create_connection(("127.0.0.1", self.ports[0]), 120) as client:
                 with contextlib.suppress(ConnectionError):
-                    client.sendall(b"PUT /together%d HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n" % number)
+                    client.sendall(b"PUT /together%d HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n" % number)
                     for piece in pieces(size):
                         client.sendall(b"100000\r\n%s\r\n" % piece)
                         with contextlib.suppress(threading.BrokenBarrierError):
