@@ -199,6 +199,13 @@ static void store_full_of_keys__opens_with_its_memory(void **state)
     check_full_store(*state, 1, -ENOMEM);
 }
 
+static void packed_store_full_of_keys__opens_with_its_memory(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    fixture->options.index = GOBLIN_INDEX_PACKED;
+    check_full_store(fixture, 1, -ENOMEM);
+}
+
 static void smallest_store__opens_with_a_full_disk(void **state)
 {
     struct gb_fixture *fixture = *state;
@@ -212,6 +219,7 @@ int main(void)
         GB_ON_BOTH_PATHS(kill__loses_no_change_in_any_mode),
         GB_ON_BOTH_PATHS(bulk_load__keeps_only_what_it_has_flushed),
         GB_ON_BOTH_PATHS(store_full_of_keys__opens_with_its_memory),
+        GB_ON_BOTH_PATHS(packed_store_full_of_keys__opens_with_its_memory),
         GB_ON_BOTH_PATHS(smallest_store__opens_with_a_full_disk),
     };
     return gb_fixture_run("killed_program", tests);
