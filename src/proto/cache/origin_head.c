@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #include "base/bits.h"
+#include "base/hash.h"
 #include "base/macros.h"
 #include "proto/http/http_conditional.h"
 #include "proto/http/http_date.h"
@@ -459,6 +460,49 @@ bool gb_origin_head_asks(struct gb_http_text name)
     for (size_t i = 0; i < GB_ARRAY_LEN(names); i++) {
         if (equals_nocase(name, names[i])) {
             return true;
+        }
+    }
+    return false;
+}
+
+static bool may_identify(struct gb_http_text name)
+{
+    static const char *const common[] = {
+        "Cache-Control",  "Pragma",           "Priority",           "Referer",
+        "Sec-Fetch-Dest", "Sec-Fetch-Mode",   "Sec-Fetch-Site",     "Sec-Fetch-User",
+        "Sec-CH-UA",      "Sec-CH-UA-Mobile", "Sec-CH-UA-Platform", "Upgrade-Insecure-Requests"};
+    for (size_t i = 0; i < GB_ARRAY_LEN(common); i++) {
+        if (equals_nocase(name, common[i])) {
+            return false;
+        }
+    }
+    return !gb_origin_head_asks(name);
+}
+
+uint64_t gb_origin_head_requester(struct gb_http_text lines)
+{
+    uint64_t hash = 0;
+    struct gb_http_text name;
+    struct gb_http_text value;
+    while (gb_origin_head_next(&lines, &name, &value)) {
+        if (may_identify(name)) {
+            hash = gb_hash_bytes((struct goblin_slice){name.at, name.len}, hash);
+            hash = gb_hash_bytes((struct goblin_slice){value.at, value.len}, hash);
+        }
+    }
+    return hash | 1;
+}
+
+bool gb_origin_head_varies_by(struct gb_http_text lines, struct gb_http_text name)
+{
+    struct gb_http_text field;
+    struct gb_http_text value;
+    struct gb_http_text element;
+    while (gb_origin_head_next(&lines, &field, &value)) {
+        while (equals_nocase(field, "Vary") && gb_http_text_next(&value, &element)) {
+            if (gb_http_text_same_name(element, name)) {
+                return true;
+            }
         }
     }
     return false;

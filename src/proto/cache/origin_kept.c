@@ -125,6 +125,17 @@ bool gb_origin_kept_write_source(uint64_t source, struct gb_http_meta_writer *wr
     return !writer->full;
 }
 
+bool gb_origin_kept_write_requester(uint64_t requester, struct gb_http_meta_writer *writer)
+{
+    char bytes[8];
+    gb_store_le64(bytes, requester);
+    if (requester != 0) {
+        gb_http_meta_entry(writer, GB_HTTP_META_REQUESTER,
+                           (struct gb_http_text){bytes, sizeof(bytes)});
+    }
+    return !writer->full;
+}
+
 bool gb_origin_kept_write_pages(const struct gb_origin_record *record,
                                 struct gb_http_meta_writer *writer)
 {
@@ -223,6 +234,9 @@ static void read_entry(struct gb_origin_kept *kept, const struct gb_http_meta_en
     case GB_HTTP_META_SOURCE:
         kept->source = entry->value.len == 8 ? gb_load_le64(entry->value.at) : 0;
         break;
+    case GB_HTTP_META_REQUESTER:
+        kept->requester = entry->value.len == 8 ? gb_load_le64(entry->value.at) : 0;
+        break;
     case GB_HTTP_META_PAGES:
         read_pages(kept, entry->value);
         break;
@@ -314,4 +328,11 @@ bool gb_origin_kept_lists(const struct gb_origin_kept *marker, const void *id)
         }
     }
     return false;
+}
+
+bool gb_origin_kept_is_dated_for(const struct gb_origin_kept *kept, struct gb_http_text request)
+{
+    const bool is_shared = kept->lifetime_s > 0 && !kept->cache.control.no_cache;
+    return kept->modified_ms >= 0 &&
+           (is_shared || kept->requester == gb_origin_head_requester(request));
 }

@@ -38,8 +38,9 @@ struct gb_origin_kept {
     bool is_vary;   /* a marker: the request's `vary` fields select the object */
     /* Written by release 0.1: a response with only a few fields, or a marker without a list. */
     bool is_old;
-    bool has_expires; /* with is_old: the origin sent an Expires field */
-    uint64_t source;  /* identifies the origin that sent it; 0: not recorded */
+    bool has_expires;   /* with is_old: the origin sent an Expires field */
+    uint64_t source;    /* identifies the origin that sent it; 0: not recorded */
+    uint64_t requester; /* gb_origin_head_requester of the request that got it; 0: not recorded */
     struct gb_origin_record record;
     /* Each page was fully compared with the record. Release 0.3 did not do that. */
     bool record_is_checked;
@@ -72,6 +73,14 @@ bool gb_origin_kept_write(const struct gb_origin_head *head, struct gb_http_text
 
 /* Adds the number that identifies the origin. Returns false if it does not fit. */
 bool gb_origin_kept_write_source(uint64_t source, struct gb_http_meta_writer *writer);
+
+/* Adds the requester, unless that is 0. Returns false if it does not fit. */
+bool gb_origin_kept_write_requester(uint64_t requester, struct gb_http_meta_writer *writer);
+
+/* Returns whether the response's date can validate it for a request with these field lines. One
+ * that was never fresh may be a single user's file, and another user's file at that URL may be as
+ * old or older. */
+bool gb_origin_kept_is_dated_for(const struct gb_origin_kept *kept, struct gb_http_text request);
 
 /* Adds the description of a paged object, unless its id is 0. Returns false if it does not fit. */
 bool gb_origin_kept_write_pages(const struct gb_origin_record *record,

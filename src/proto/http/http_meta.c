@@ -204,7 +204,7 @@ static bool decode_entry(struct gb_http_meta_entry *entry, struct gb_http_text b
         return bytes.len == 8;
     }
     if (entry->kind == GB_HTTP_META_ORIGIN || entry->kind == GB_HTTP_META_VARIANT ||
-        (entry->kind >= GB_HTTP_META_RESPONSE && entry->kind <= GB_HTTP_META_GRANT)) {
+        (entry->kind >= GB_HTTP_META_RESPONSE && entry->kind <= GB_HTTP_META_REQUESTER)) {
         return true;
     }
     if (entry->kind == GB_HTTP_META_ETAG) {

@@ -47,6 +47,7 @@ enum gb_http_meta_kind {
     GB_HTTP_META_PAGES = 18,
     GB_HTTP_META_PAGES_CHECKED = 19,
     GB_HTTP_META_GRANT = 20,
+    GB_HTTP_META_REQUESTER = 21,
     GB_HTTP_META_NAMED = 64,
 };
 

@@ -74,7 +74,7 @@ static int copy_request(struct gb_origin_request *request, const struct gb_origi
     /* Revalidate the stale response if it has a validator. An object of release 0.1 is not
      * revalidated, because it lacks headers that a 304 would not supply. */
     if (args->old_use == GB_ORIGIN_OLD_VALIDATE && request->old.lines.at != NULL &&
-        (request->old.etag.at != NULL || request->old.modified_ms >= 0)) {
+        (request->old.etag.at != NULL || gb_origin_kept_is_dated_for(&request->old, args->lines))) {
         request->conditions = GB_ORIGIN_CONDITIONS_STORED;
     } else if (args->conditions.len > 0) {
         request->conditions = GB_ORIGIN_CONDITIONS_CLIENT;

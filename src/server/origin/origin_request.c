@@ -75,7 +75,8 @@ static int add_validators(struct gb_origin_fill *fill)
         rc = add_field(fill, GB_HTTP_TEXT("If-None-Match"), fill->request.old.etag);
     }
     bool by_etag = fill->request.old.etag.at != NULL && fill->request.old.record.id != 0;
-    if (rc >= 0 && !by_etag && fill->request.old.modified_ms >= 0 && date.len > 0) {
+    if (rc >= 0 && !by_etag && date.len > 0 &&
+        gb_origin_kept_is_dated_for(&fill->request.old, fill->request.lines)) {
         rc = add_field(fill, GB_HTTP_TEXT("If-Modified-Since"), date);
     }
     return rc;

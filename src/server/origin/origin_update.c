@@ -36,8 +36,15 @@ bool gb_origin_build_meta(struct gb_origin_fill *fill, const struct gb_origin_he
     /* First the full metadata, with all headers. */
     gb_http_meta_begin(&writer, fill->object.full_meta, size);
     const uint64_t source = fill->origin->source.number;
+    /* Only a response that is never fresh, and may be validated by its date, needs its requester. */
+    uint64_t requester = 0;
+    if (head->cache.modified_s != GB_CACHE_CONTROL_ABSENT &&
+        (head->cache.control.no_cache || gb_cache_control_lifetime(&head->cache) == 0)) {
+        requester = gb_origin_head_requester(fill->request.lines);
+    }
     bool fits = gb_origin_kept_write(head, variant_of(fill), true, &writer) &&
                 gb_origin_kept_write_source(source, &writer) &&
+                gb_origin_kept_write_requester(requester, &writer) &&
                 gb_origin_kept_write_pages(&fill->paging.record, &writer);
     fill->object.full_meta_len = writer.len;
     fill->object.expires_ms = (gb_origin_head_birth_s(head) + gb_origin_head_kept_s(head)) * 1000;
@@ -48,6 +55,7 @@ bool gb_origin_build_meta(struct gb_origin_fill *fill, const struct gb_origin_he
            gb_origin_kept_write(head, variant_of(fill),
                                 fill->object.full_meta_len <= GOBLIN_META_MAX, &writer) &&
            gb_origin_kept_write_source(source, &writer) &&
+           gb_origin_kept_write_requester(requester, &writer) &&
            gb_origin_kept_write_pages(&fill->paging.record, &writer);
     fill->object.meta_len = writer.len;
     return fits && fill->object.expires_ms > fill->loop->wall_ms;

@@ -78,10 +78,13 @@ class Proxy(Cache):
 
     def test_a_lifetime_that_0_7_guessed_counts_as_stale(self):
         self.unpack(RELEASES / "0.7/proxy.txz")
-        self.script(lambda o: o.reply(b"", status=304, control=None))
+        # It is not known whose file that is, so its date does not validate it.
+        self.script(lambda o: o.reply(b"", status=304, control=None) if o.headers["If-Modified-Since"]
+                    else o.reply(b"new", MODIFIED, control=None))
         for _ in range(2):
-            self.assertEqual(self.ask("/dated").body, DATA)
-        self.assertEqual([fields["If-Modified-Since"] for _, _, fields in self.seen], [MODIFIED.split(": ")[1]] * 2)
+            self.assertEqual(self.ask("/dated").body, b"new")
+            self.settle()
+        self.assertEqual([fields["If-Modified-Since"] for _, _, fields in self.seen], [None, MODIFIED.split(": ")[1]])
 
     def test_all_is_served_from_the_store_but_the_pages_of_0_3(self):
         for archive in self.archives("proxy.txz"):

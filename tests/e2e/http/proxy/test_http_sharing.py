@@ -190,8 +190,8 @@ class Shared:
         self.script(answer)
         for request in b'GET /bare HTTP/1.1\r\nIf-None-Match: "a"', b"HEAD /bare HTTP/1.1":
             with socket.create_connection(("127.0.0.1", self.ports[0]), 60) as client:
-                client.sendall(request + b"\r\nHost: h\r\n\r\n"
-                               b"GET /bare HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n")
+                client.sendall(request + b"\r\nHost: localhost\r\n\r\n"
+                               b"GET /bare HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
                 head, _, rest = client.makefile("rb").read().partition(b"\r\n\r\n")
             self.assertNotIn(b"Content-Length", head)
             self.assertEqual(rest[:5], b"" if b"Connection: close" in head else b"HTTP/")

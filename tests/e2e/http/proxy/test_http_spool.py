@@ -78,7 +78,7 @@ class Spooling(Rig):
     def pause(self, words, *lines, version="1.1"):
         """Returns a response of which only the headers have been read."""
         client = self.connect()
-        client.sendall("\r\n".join([f"GET {self.path}?{words} HTTP/{version}", "Host: a", *lines, "", ""]).encode())
+        client.sendall("\r\n".join([f"GET {self.path}?{words} HTTP/{version}", "Host: localhost", *lines, "", ""]).encode())
         response = http.client.HTTPResponse(client, method="GET")
         self.addCleanup(response.close)
         response.begin()
@@ -86,7 +86,7 @@ class Spooling(Rig):
 
     def begin_upload(self, framing):
         client = self.connect()
-        client.sendall(f"POST {self.path} HTTP/1.1\r\nHost: a\r\n{framing}\r\n\r\n".encode())
+        client.sendall(f"POST {self.path} HTTP/1.1\r\nHost: localhost\r\n{framing}\r\n\r\n".encode())
         return client
 
     def expect_reply(self, client, body):
@@ -188,12 +188,12 @@ class Responses(Spooling):
 
     def test_a_connection_serves_the_next_request_after_the_spool(self):
         client = self.connect()
-        client.sendall(f"GET {self.path}?private,chunked HTTP/1.1\r\nHost: a\r\n\r\n".encode())
+        client.sendall(f"GET {self.path}?private,chunked HTTP/1.1\r\nHost: localhost\r\n\r\n".encode())
         first = http.client.HTTPResponse(client)
         first.begin()
         self.until(self.finished.is_set, "the origin to finish")
         self.expect_body(first)
-        client.sendall(f"GET {self.path}?private HTTP/1.1\r\nHost: a\r\n\r\n".encode())
+        client.sendall(f"GET {self.path}?private HTTP/1.1\r\nHost: localhost\r\n\r\n".encode())
         self.expect_reply(client, BODY)
 
 
@@ -520,7 +520,7 @@ class EventStreams(Spooling):
             self.assertLess(len(statuses), 400)
             client = self.connect()
             name = "".join(rng.choices("abcdefghijklmnopqrstuvwxyz", k=7))
-            client.sendall(f"GET /{name}/events HTTP/1.1\r\nHost: a\r\n\r\n".encode())
+            client.sendall(f"GET /{name}/events HTTP/1.1\r\nHost: localhost\r\n\r\n".encode())
             statuses.append(int(client.recv(12)[9:]))
         self.assertGreaterEqual(statuses.count(200), 6)
         for target in "/login", "/cart/items", "/a/b/c?d=e":
@@ -550,7 +550,7 @@ class Reports(Spooling):
             self.ask(self.path + "?private,chunked,broken")
         self.assertIn(" cut=broken ", self.line_of("private,chunked,broken"))
         client = self.connect()
-        client.sendall(f"GET {self.path}?private,left HTTP/1.1\r\nHost: a\r\n\r\n".encode())
+        client.sendall(f"GET {self.path}?private,left HTTP/1.1\r\nHost: localhost\r\n\r\n".encode())
         client.recv(100)
         client.close()
         self.assertIn(" cut=client ", self.line_of("private,left"))

@@ -85,6 +85,24 @@ class Origin(Strictness, Rig):
 class Proxy(Strictness, Rig):
     more = "--admin", "0", "--origin-page", "16K"
 
+    def test_a_date_validates_no_other_users_file(self):
+        """One URL gives each user a file of the same date, and the origin compares only dates."""
+        def answer(o):
+            if o.headers["If-Modified-Since"] == DATE:
+                return o.reply(b"", *confirmation, status=304, control=None)
+            return o.reply(f"file of {o.headers[name]}".encode(), MODIFIED, *lines, control=None)
+        for number, (name, lines, confirmation) in enumerate((
+                ("X-Api-Key", [], []), ("X-Api-Key", [], [MODIFIED]), ("X-Api-Key", [ETAG], []),
+                ("Cookie", ["Cache-Control: no-cache"], []),
+                ("Authorization", ["Cache-Control: max-age=0, must-revalidate"], []))):
+            self.script(answer)
+            for user in "Bearer alice", "Bearer alice", "Bearer bob", None, None, "Bearer alice":
+                fields = {name: user} if user else {}
+                self.assertEqual(self.poll(f"/mine/{number}", fields).body.decode(), f"file of {user}", (name, lines))
+                self.settle()
+            self.assertEqual([fields["If-Modified-Since"] for _, _, fields in self.seen],
+                             [None, DATE, None, None, DATE, None], (name, lines))
+
     def test_pages_need_validation_too(self):
         self.serve([MODIFIED, ETAG])
         for stored in "0-65535", "0-32767", "32768-49151":
