@@ -3,6 +3,8 @@
 
 #include <errno.h>
 
+#include "base/macros.h"
+
 #define SCHEME_BYTES 4u /* length of "http" */
 
 static struct gb_http_text scheme_of(bool secure)
@@ -57,4 +59,31 @@ size_t gb_origin_site_switch(char *key, size_t len)
     memmove(mark + 1, mark, len - SCHEME_BYTES);
     *mark = 's';
     return len + 1;
+}
+
+bool gb_origin_site_is_named_by(struct gb_http_text header)
+{
+    static const char *const names[] = {
+        "Forwarded",         "X-Forwarded-Host",   "X-Forwarded-Port",       "X-Forwarded-Prefix",
+        "X-Forwarded-Proto", "X-Forwarded-Scheme", "X-Forwarded-Ssl",        "X-Original-URL",
+        "X-Rewrite-URL",     "X-HTTP-Method",      "X-HTTP-Method-Override", "X-Method-Override"};
+    char plain[32];
+    if (header.len > sizeof(plain)) {
+        return false;
+    }
+    /* CGI and PHP do not tell X_Forwarded_Host or X.Forwarded.Host from the usual spelling. */
+    for (size_t i = 0; i < header.len; i++) {
+        const char lower = gb_http_text_lower(header.at[i]);
+        plain[i] = '-';
+        if (lower >= 'a' && lower <= 'z') {
+            plain[i] = lower;
+        }
+    }
+    for (size_t i = 0; i < GB_ARRAY_LEN(names); i++) {
+        if (gb_http_text_same_name((struct gb_http_text){plain, header.len},
+                                   gb_http_text_of(names[i]))) {
+            return true;
+        }
+    }
+    return false;
 }

@@ -23,4 +23,8 @@ size_t gb_origin_site_len(struct gb_http_text key);
  * buffer must have space for one more byte. */
 size_t gb_origin_site_switch(char *key, size_t len);
 
+/* Returns whether web frameworks take the site's name, scheme or path, or the method, from this
+ * request header. They do not list it in Vary. Its name has at most 32 bytes. */
+bool gb_origin_site_is_named_by(struct gb_http_text header);
+
 #endif

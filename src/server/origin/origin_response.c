@@ -30,7 +30,7 @@
 #include <string.h>
 
 #include "base/assert.h"
-#include "base/macros.h"
+#include "proto/cache/origin_site.h"
 #include "server/origin/origin_head_reservation.h"
 #include "server/origin/origin_internal.h"
 #include "server/origin/origin_path_rules.h"
@@ -290,33 +290,32 @@ static bool append_line(struct gb_origin_fill *fill, const char *bytes, size_t l
     return true;
 }
 
-/* Web frameworks take the site's name, scheme or path from these request headers, and do not list
- * them in Vary. */
-static const char *const site_headers[] = {
-    "Forwarded",         "X-Forwarded-Host",       "X-Forwarded-Port", "X-Forwarded-Prefix",
-    "X-Forwarded-Proto", "X-Forwarded-Scheme",     "X-Forwarded-Ssl",  "X-Original-URL",
-    "X-Rewrite-URL",     "X-HTTP-Method-Override",
-};
-
-/* Makes a response vary by those of the site headers that its client has sent, so that a forged one
- * changes no other client's page. Returns false if the headers no longer fit. */
-static bool vary_by_site_headers(struct gb_origin_fill *fill, long status)
+/* Makes a response vary by the headers with which its client has named the site, so that a forged
+ * one changes no other client's page. Returns false if the headers no longer fit. */
+static bool vary_by_site_headers(struct gb_origin_fill *fill, int status)
 {
     const struct gb_origin_options *options = &fill->origin->options;
-    const struct gb_http_text lines = {fill->response.bytes, fill->response.len};
-    /* A 304 without Vary leaves the stored one in place, which an added line would replace. */
-    if (!options->proxy || options->s3 || gb_origin_is_unstored(fill) ||
-        (status == 304 && gb_origin_head_find(lines, GB_HTTP_TEXT("Vary")).at == nullptr)) {
+    if (!options->proxy || options->s3 || gb_origin_is_unstored(fill)) {
         return true;
     }
-    for (size_t i = 0; i < GB_ARRAY_LEN(site_headers); i++) {
-        const char *name = site_headers[i];
-        if (gb_origin_head_find(fill->request.lines, gb_http_text_of(name)).at == nullptr ||
-            (gb_origin_writes_scheme(options) && strcmp(name, "X-Forwarded-Proto") == 0)) {
+    /* A 304 without Vary keeps the stored one. If that lacks a name, the added line replaces it,
+     * and the stored response is then not confirmed. */
+    const struct gb_http_text lines = {fill->response.bytes, fill->response.len};
+    const bool keeps_vary =
+        status == 304 && gb_origin_head_find(lines, GB_HTTP_TEXT("Vary")).at == nullptr;
+    struct gb_http_text rest = fill->request.lines;
+    struct gb_http_text name;
+    struct gb_http_text value;
+    while (gb_origin_head_next(&rest, &name, &value)) {
+        if (!gb_origin_site_is_named_by(name) ||
+            (gb_origin_writes_scheme(options) &&
+             gb_http_text_same_name(name, GB_HTTP_TEXT("X-Forwarded-Proto"))) ||
+            (keeps_vary && gb_origin_head_varies_by(fill->request.old.lines, name))) {
             continue;
         }
-        char line[40];
-        const size_t len = (size_t)snprintf(line, sizeof(line), "Vary: %s\r\n", name);
+        char line[48];
+        const size_t len =
+            (size_t)snprintf(line, sizeof(line), "Vary: %.*s\r\n", (int)name.len, name.at);
         if (!gb_origin_head_reservation_add_line(fill, len) || !append_line(fill, line, len)) {
             return false;
         }
@@ -360,7 +359,7 @@ size_t gb_origin_response_on_header(char *bytes, size_t size, size_t count, void
     if (status < 200) {
         return len;
     }
-    if (!vary_by_site_headers(fill, status)) {
+    if (!vary_by_site_headers(fill, (int)status)) {
         return 0;
     }
     /* Positive for a redirect that is followed, and negative for an error. */

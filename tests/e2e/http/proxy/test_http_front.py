@@ -81,13 +81,23 @@ class OtherFamilies(Front):
 
 class Headers(Front):
     def test_a_header_that_names_the_site_changes_no_other_clients_page(self):
-        for name in "X-Forwarded-Host", "x-forwarded-proto", "Forwarded", "X-Original-URL", "X-HTTP-Method-Override":
+        for name in "X-Forwarded-Host", "x-forwarded-proto", "Forwarded", "X_Original.URL", "X-Method-Override":
             self.echo(name, "Vary: Accept-Language")
             for _ in range(2):
                 self.assertEqual(self.send("/" + name, (name, "forged"), ("Cache-Control", "no-cache")).body, b"forged")
                 self.await_stored("/" + name, (name, "forged"))
                 self.assertEqual(self.send("/" + name).body, b"none")
                 self.await_stored("/" + name)
+
+    def test_nor_does_its_validation_of_that_page(self):
+        self.script(lambda o: o.reply(b"", 'ETag: "1"', f"Link: <//{o.headers['X-Forwarded-Host']}/app.js>",
+                                      status=304 if o.headers["If-None-Match"] else 200))
+        self.send("/linked")
+        self.await_stored("/linked")
+        forged = ("X-Forwarded-Host", "forged")
+        self.assertEqual(self.send("/linked", forged, ("Cache-Control", "no-cache")).getheader("Link"), "<//forged/app.js>")
+        self.await_stored("/linked", forged)
+        self.assertEqual(self.send("/linked").getheader("Link"), "<//None/app.js>")
 
     def test_a_validation_keeps_the_variants_of_a_site_apart(self):
         def answer(o):
