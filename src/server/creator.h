@@ -23,9 +23,10 @@ enum gb_creator : uint8_t {
 
 enum gb_creator gb_creator_read(const struct goblin_options *store);
 
-/* Updates the record after `current` has opened the store. Writes it for a new store, and removes
- * that of `goblin serve` once something has chosen the mode. */
-int gb_creator_update(const struct goblin_options *store, enum gb_creator current, bool is_new,
-                      struct goblin_error *error);
+/* Makes `creator` the record in each directory that exists, or with GB_CREATOR_NONE removes it. The
+ * engine takes a directory with only this file for empty, so it can precede the store's creation,
+ * and a missing drive stays missing. A directory that fails is skipped: any one copy counts, and
+ * the next start tries again. */
+void gb_creator_write(const struct goblin_options *store, enum gb_creator creator);
 
 #endif

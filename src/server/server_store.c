@@ -212,6 +212,28 @@ static void fit_readers(struct gb_server *server)
     }
 }
 
+/* Opens or creates the store, and keeps the record of its creator (creator.h) on all drives. */
+static int open_with_creator(struct gb_server *server, const struct goblin_options *options,
+                             bool is_new, struct goblin_error *error)
+{
+    const enum gb_creator own = server->options.creator;
+    const bool creates = is_new && options->create;
+    enum gb_creator creator = creates ? own : gb_creator_read(options);
+    if (creator == GB_CREATOR_SERVE && own != GB_CREATOR_SERVE) {
+        creator = GB_CREATOR_NONE; /* this start has chosen the mode */
+    }
+    if (creates) {
+        gb_creator_write(options, creator); /* first, so that no kill leaves a store without it */
+    }
+    const int rc = goblin_open(&server->store, options, error);
+    if (rc >= 0) {
+        gb_creator_write(options, creator);
+    } else if (creates && rc != -EBUSY) {
+        gb_creator_write(options, GB_CREATOR_NONE);
+    }
+    return rc;
+}
+
 /* Outside cache mode, clients would take the objects that a restore has not reached for deleted. */
 static int check_restored(const struct gb_server *server, const struct goblin_stats *stats,
                           struct goblin_error *error)
@@ -238,7 +260,7 @@ int gb_server_open_store(struct gb_server *server, struct goblin_error *error)
     int existed = adapt_store(server, &options, error);
     int rc = existed;
     if (existed >= 0) {
-        rc = goblin_open(&server->store, &options, error);
+        rc = open_with_creator(server, &options, existed == GOBLIN_MISS, error);
     }
     gb_mapping_trim_heaps(); /* the allocator would keep what a resize or a recovery has freed */
     if (rc < 0) {
@@ -246,9 +268,6 @@ int gb_server_open_store(struct gb_server *server, struct goblin_error *error)
     }
     if (existed == GOBLIN_MISS && rc == -ENOENT) {
         gb_server_explain_missing_store(&server->options, error);
-    }
-    if (rc >= 0) {
-        rc = gb_creator_update(&options, server->options.creator, existed == GOBLIN_MISS, error);
     }
     if (rc >= 0) {
         struct goblin_stats stats;

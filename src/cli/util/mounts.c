@@ -21,8 +21,10 @@
 #include <goblin/goblin.h>
 
 #include "base/explain.h"
+#include "base/macros.h"
 
-/* Returns whether the directory is absent, or empty apart from lost+found. */
+/* Returns whether the directory is absent, or empty apart from lost+found and the file that
+ * precedes a store (server/creator.h). */
 bool gb_mounts_is_unused(const char *name)
 {
     DIR *dir = opendir(name);
@@ -36,7 +38,7 @@ bool gb_mounts_is_unused(const char *name)
             break;
         }
         empty = strcmp(entry->d_name, ".") == 0 || strcmp(entry->d_name, "..") == 0 ||
-                strcmp(entry->d_name, "lost+found") == 0;
+                strcmp(entry->d_name, "lost+found") == 0 || gb_has_prefix(entry->d_name, "CREATOR");
     }
     (void)closedir(dir);
     return empty;

@@ -2,6 +2,7 @@
  * Operations on one drive: choosing the I/O backend, locking the directory, reading and writing the
  * superblock, and erasing the drive. drives.c combines them for all drives of a store.
  */
+#include "base/macros.h"
 #include "engine/disk/drive_internal.h"
 
 #include <errno.h>
@@ -100,10 +101,10 @@ int gb_drives_choose_io(struct gb_io **io, const struct goblin_options *options,
 
 /* ---- one directory ------------------------------------------------------------------------- */
 
-/* Counts the names in a directory other than the superblock and lost+found. */
-static int count_other_files(void *arg, const char *name)
+int gb_drive_count_other_files(void *arg, const char *name)
 {
-    if (strcmp(name, NAME) != 0 && strcmp(name, "lost+found") != 0) {
+    if (strcmp(name, NAME) != 0 && strcmp(name, "lost+found") != 0 &&
+        !gb_has_prefix(name, "CREATOR")) {
         ++*(unsigned *)arg;
     }
     return 0;
@@ -238,7 +239,7 @@ int gb_drive_claim(struct gb_drive *drive, struct gb_io *io, const struct goblin
         return rc;
     }
     unsigned other_files = 0;
-    rc = io->ops->list(io, drive->dir, count_other_files, &other_files);
+    rc = io->ops->list(io, drive->dir, gb_drive_count_other_files, &other_files);
     if (rc < 0) {
         return rc;
     }

@@ -19,16 +19,6 @@ struct inspect_context {
     struct goblin_error *error;
 };
 
-/* Counts the directory entries other than the superblock and lost+found. */
-static int count_other_file(void *arg, const char *name)
-{
-    unsigned *count = arg;
-    if (strcmp(name, "GOBLIN") != 0 && strcmp(name, "lost+found") != 0) {
-        (*count)++;
-    }
-    return 0;
-}
-
 /* Decodes the newer of the two superblocks in `dir`. Returns 0, GOBLIN_ENOTSTORE if the file is
  * absent, or another error. */
 static int read_superblock(struct gb_io *io, const char *dir, struct gb_identity *identity)
@@ -64,7 +54,7 @@ static int inspect_dir(struct gb_io *io, const char *dir, struct gb_identity *id
                        struct goblin_error *error)
 {
     unsigned other_files = 0;
-    int rc = io->ops->list(io, dir, count_other_file, &other_files);
+    int rc = io->ops->list(io, dir, gb_drive_count_other_files, &other_files);
     if (rc == 0) {
         rc = read_superblock(io, dir, identity);
         rc = other_files == 0 && (rc == GOBLIN_ENOTSTORE || rc == GOBLIN_ECORRUPT) ? -ENOENT : rc;
