@@ -48,7 +48,7 @@ static enum gb_tokens_verdict check_role(const struct gb_grpc_session *session,
 {
     const struct gb_tokens *tokens = session->loop_state->tokens;
     if (gb_conn_listener(session->conn)->anonymous == GB_ANONYMOUS_REFUSED &&
-        gb_tokens_leave_to_listener(tokens, authorization, role)) {
+        gb_tokens_leave_to_listener(tokens, authorization)) {
         return GB_TOKENS_UNKNOWN;
     }
     if (tokens == nullptr) {

@@ -39,8 +39,8 @@ struct gb_work;
 #define GB_LOOP_LISTENERS_MAX GB_LIMITS_LISTENERS_MAX
 #define GB_LOOP_ADDRESS_TEXT  128u
 
-/* Whether HTTP and gRPC serve keys to a client that shows no credential. Reads that a token file
- * grants to `anonymous` are served in any case. server/exposure.h chooses the value. */
+/* Whether HTTP and gRPC serve keys to a client that shows no credential. A token file with
+ * `read anonymous` overrides it. server/exposure.h chooses the value. */
 enum gb_anonymous {
     GB_ANONYMOUS_ALLOWED,
     GB_ANONYMOUS_LOCAL, /* allowed, but over HTTP only with a host name that no web page can have */

@@ -159,6 +159,11 @@ static enum gb_role role_of(const struct gb_tokens *tokens, const unsigned char 
     return role;
 }
 
+bool gb_tokens_leave_to_listener(const struct gb_tokens *tokens, struct gb_http_text authorization)
+{
+    return tokens == nullptr || (authorization.at == nullptr && tokens->anonymous > GB_ROLE_READ);
+}
+
 bool gb_tokens_revoke_any(const struct gb_tokens *before, const struct gb_tokens *after)
 {
     for (size_t i = 0; i < before->count; i++) {

@@ -44,14 +44,9 @@ bool gb_tokens_are_empty(const struct gb_tokens *tokens);
 enum gb_tokens_verdict gb_tokens_check(const struct gb_tokens *tokens,
                                        struct gb_http_text authorization, enum gb_role needed);
 
-/* Returns whether a request that is otherwise allowed has neither a token nor the right to read as
- * `anonymous`. Its listener then decides. `tokens` may be NULL. */
-static inline bool gb_tokens_leave_to_listener(const struct gb_tokens *tokens,
-                                               struct gb_http_text authorization,
-                                               enum gb_role needed)
-{
-    return tokens == nullptr || (authorization.at == nullptr && needed > GB_ROLE_READ);
-}
+/* Returns whether the listener must decide about a request: there are no tokens, or it has none
+ * and `anonymous` may do more than read. `tokens` may be NULL. */
+bool gb_tokens_leave_to_listener(const struct gb_tokens *tokens, struct gb_http_text authorization);
 
 /* Returns whether any token, or anonymous access, has a lower role in `after` than in `before`. */
 bool gb_tokens_revoke_any(const struct gb_tokens *before, const struct gb_tokens *after);

@@ -225,6 +225,7 @@ def test_a_reload_opens_no_listener(site):
     pathlib.Path("tokens").write_text(f"admin {TOKEN}\nwrite anonymous\n")
     site.process.send_signal(signal.SIGHUP)
     until(lambda: request(port, "/key", "PUT", OUTWARD)[0] == 403, "the reload")
+    expect(request(port, "/", "GET", OUTWARD)[0], 403)
     expect(request(port, "/key", "PUT", OUTWARD, Authorization="Bearer " + TOKEN)[0], 201)
 
 

@@ -136,7 +136,7 @@ static enum gb_http_outcome require_role(struct gb_http_conn *conn, enum gb_role
         return gb_http_respond_text(conn, 401, "a bearer token is required");
     }
     if (endpoint == nullptr && !is_cluster_status(conn) &&
-        gb_tokens_leave_to_listener(tokens, authorization, role)) {
+        gb_tokens_leave_to_listener(tokens, authorization)) {
         return admit_anonymous(conn);
     }
     return GB_HTTP_PENDING;
