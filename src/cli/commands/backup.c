@@ -64,7 +64,6 @@ int gb_backup_save(struct goblin *store, const struct gb_client_server *server, 
                                                   .rate_bytes_s = rate_bytes_s};
     gb_sink_init(&output.sink, path);
     output.sink.durable = true;
-    output.sink.is_private = true;
     gb_progress_init(&output.progress, "backup", 0);
     int rc;
     if (store != NULL) {

@@ -71,10 +71,9 @@ static int open_draft_near_target(struct gb_sink *sink, int at_fd)
     if (sink->target != NULL) {
         dir = sibling_path(sink->target, ".");
     }
-    mode_t mode = sink->is_private || sink->old_fd >= 0 ? 0600 : 0666;
     int rc = -ENOENT;
     if (dir != NULL) {
-        rc = gb_draft_open(&sink->draft, at_fd, dir, mode);
+        rc = gb_draft_open(&sink->draft, at_fd, dir, 0600);
     }
     free(dir);
     return rc;
@@ -172,7 +171,6 @@ int gb_sink_open_in(struct gb_sink *sink, int dir_fd)
     if (sink->old_fd >= 0 && (fstat(sink->old_fd, &old) != 0 || !S_ISREG(old.st_mode))) {
         return -EINVAL;
     }
-    sink->is_private = true;
     if ((old.st_mode & 0077) != 0 && fchmod(sink->old_fd, old.st_mode & 0700) != 0) {
         return -errno;
     }

@@ -2,7 +2,7 @@
  * A sink is the destination of a value or a backup: standard output or a file.
  *
  * A file is treated as cp treats it: symbolic links are followed, and an existing file keeps its
- * mode, owner, extended attributes and hard links. The data for a regular file goes to a temporary
+ * mode, owner, extended attributes and hard links. Only its owner can read a new file. The data for a regular file goes to a temporary
  * file (a draft, see draft.h), which is renamed into place at the end. If a rename cannot preserve
  * those properties, the complete draft is copied over the file instead. Either way, an error or a
  * kill does not leave the user without a complete copy. Nothing is opened before gb_sink_open.
@@ -23,7 +23,6 @@ enum gb_sink_method {
 struct gb_sink {
     const char *path; /* NULL: standard output */
     bool durable;     /* set after init: sync the file */
-    bool is_private;  /* set after init: create a new file with mode 0600 */
     enum gb_sink_method method;
     char *target; /* `path` with symbolic links resolved; NULL if they lead to an open descriptor */
     struct gb_draft draft;

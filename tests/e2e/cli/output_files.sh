@@ -29,7 +29,7 @@ get_keeps_modes_and_links() {
     for file in private link dangling twin; do
         run 0 '' get first fancy -o "$file"
     done
-    is "$(stat -c %a private) $(readlink link) $(stat -c %a made)" '600 target 644'
+    is "$(stat -c %a private) $(readlink link) $(stat -c %a made)" '600 target 600'
     { "$GOBLIN" get first fancy -o /dev/stdout || fail 'get -o /dev/stdout'; } >redirected
     for file in private target made other redirected; do
         same "$file" tree/a/b/5000
