@@ -194,9 +194,14 @@ static enum gb_exit report_error(const struct gb_verb_call *call, int result,
                           named.text);
 }
 
-/* Completes a message that ends in a `goblin resize` command. */
-static void add_store_to_advice(struct goblin_error *error, const char *store)
+/* Completes a message that ends in a `goblin resize` command, or that needs one because the store's
+ * own mode does not accept an option. */
+static void add_store_to_advice(struct goblin_error *error, const char *store, bool names_mode)
 {
+    if (!names_mode && strstr(error->text, "only for a cache") != nullptr) {
+        const struct goblin_error before = *error;
+        gb_explain_set(error, "%.400s: run goblin resize --mode cache", before.text);
+    }
     const char *advice = strstr(error->text, "goblin resize --");
     if (advice != NULL && strpbrk(advice, ";,") == NULL && strchr(store, '\'') == NULL) {
         const struct goblin_error before = *error;
@@ -264,7 +269,8 @@ static enum gb_exit run_standalone(const struct gb_verb_call *call)
         result = gb_server_run(&options, &error);
     }
     if (result == GOBLIN_EOPTION) {
-        add_store_to_advice(&error, settings->store != NULL ? settings->store : dir);
+        add_store_to_advice(&error, settings->store != NULL ? settings->store : dir,
+                            options.requested_mode != nullptr);
     }
     destroy_protocols(&protocols);
     gb_session_release(&session);

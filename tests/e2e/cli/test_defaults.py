@@ -6,6 +6,7 @@ Neither default changes a store that exists. `site` is a temporary directory wit
 import os
 import pathlib
 import pwd
+import shutil
 import signal
 import subprocess
 
@@ -62,6 +63,16 @@ def test_an_option_for_a_cache_makes_a_cache(site):
     for number, options in enumerate(("--store-mode cache", "--max-downtime 30s", "--admit second", "--write-budget 1G")):
         expect(mode_after_start(site, *options.split(), store=f"store{number}"), "cache")
         expect(mode_after_start(site, store=f"store{number}"), "cache")
+
+
+def test_such_an_option_names_the_remedy_for_a_volatile_store(site):
+    expect(mode_after_start(site), "volatile")
+    store, slots = site.directory + "/store", site.directory + "/slots"
+    goblin("slots", slots, "cache:6379")
+    for options in "--max-downtime 30s", "--admit second", f"--redis-slots {slots} --redis-announce cache:6379":
+        done = subprocess.run([GOBLIN, "serve", "--store", store, "--redis", ANY_PORT, *options.split()],
+                              capture_output=True, text=True, timeout=60, check=False)
+        assert done.returncode == 2 and f"goblin resize --mode cache '{store}'" in done.stderr, done
 
 
 def test_an_existing_store_keeps_its_mode(site):
@@ -122,6 +133,24 @@ def test_memcached_starts_empty(site):
         expect(memcached(site, b"get role"), b"END")
     assert survives(site, "-M")
     assert survives(site), "a store keeps its mode, and so its objects"
+
+
+def test_memcached_starts_empty_after_its_drives_were_replaced(site):
+    second = f"-o ext_path={site.directory}/second:32M"
+    assert not survives(site, second)
+    for drive in "store", "second":
+        shutil.rmtree(f"{site.directory}/{drive}")
+        assert not survives(site, second), drive
+
+
+def test_memcached_starts_empty_after_a_kill_in_its_first_start(site):
+    """The record of the creator is written first, so such a kill leaves it alone or beside an unused store."""
+    store = pathlib.Path(site.directory, "store")
+    store.mkdir()
+    for name in "CREATOR", "CREATOR.new":
+        (store / name).write_text("m")
+    goblin("init", str(store), "--size", "32M")
+    assert not survives(site)
 
 
 def test_memcached_keeps_a_cache_that_it_did_not_create(site):

@@ -58,7 +58,8 @@ const char *gb_reply_explain(int error)
     case -EDQUOT:
         return "OOM command not allowed when the write budget is spent";
     case GB_SPOOLBUF_EFULL:
-        return "OOM the command or its reply does not fit the free space of the server's spool";
+        return "OOM the command or its reply does not fit the free space of the server's spool (on "
+               "tmpfs, that is a part of --memory)";
     case GB_TXN_ETOOLARGE:
         return "OOM the command needs more memory than one command may have; split it";
     case GB_TXN_EBUSY:

@@ -276,9 +276,10 @@ int gb_slot_manager_check(struct gb_slot_manager *manager, const struct gb_conte
                           struct goblin_error *error)
 {
     if (context->mode != GOBLIN_MODE_CACHE) {
-        return gb_explain_option(
-            error, "--redis-slots deletes keys, so it needs a cache; this store is in %s mode",
-            gb_modes_name(context->mode));
+        return gb_explain_option(error,
+                                 "--redis-slots deletes keys, so it needs a cache; this store is "
+                                 "in %s mode: run goblin resize --mode cache",
+                                 gb_modes_name(context->mode));
     }
     manager->addresses = addresses;
     manager->own = find_own(manager, manager->map);

@@ -80,7 +80,9 @@ static const char *explain_failure(const struct gb_redis_session *session, const
     if ((txn->error == -ENOSPC || txn->error == -ENOMEM) &&
         txn->loop->context->mode == GOBLIN_MODE_VOLATILE) {
         (void)snprintf(buffer, GB_REPLY_ERROR_MAX,
-                       "%s (keys without a TTL are evicted only with --store-mode cache)", text);
+                       "%s (only --store-mode cache evicts keys without a TTL; to switch, stop the "
+                       "server and run goblin resize --mode cache)",
+                       text);
         text = buffer;
     }
     /* Clients take the other codes of a cluster to mean that nothing was written. */
