@@ -144,6 +144,7 @@ static void check_client(struct gb_http_text name, struct gb_http_text value)
     (void)gb_origin_client_has_cookie(value, name);
     GB_ASSERT(gb_origin_client_has_cookie(name, name));
     GB_ASSERT(gb_origin_site_len(value) <= value.len);
+    GB_ASSERT(!gb_origin_site_is_named_by(name) || name.len <= 32);
     int64_t site = gb_origin_site_write(name.len % 2 == 0, value, key);
     if (site >= 0) {
         key[site] = '/';
@@ -166,6 +167,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct gb_origin_head head;
     struct gb_origin_head later;
     size_t left = size - 4;
+    const struct gb_http_text whole = {(const char *)data, size};
+    GB_ASSERT(gb_origin_head_requester(whole) != 0);
+    GB_ASSERT(!gb_origin_head_varies_by(whole, GB_HTTP_TEXT("Cookie")) ||
+              gb_origin_head_find(whole, GB_HTTP_TEXT("Vary")).at != nullptr);
     gb_origin_head_read(&later, 304, (struct gb_http_text){NULL, 0}, received_s, received_s);
     validate(&later, (struct gb_http_text){(const char *)data, size});
     data += 4;
