@@ -155,7 +155,7 @@ static void set_up_child(const struct gb_net_server *server, unsigned cores, pid
         signal(SIGINT, SIG_DFL);
         _exit(server->own(server, server->own_arg));
     }
-    /* A server with a host of its own is in a private network namespace, and needs no credential. */
+    /* A server with its own host is in a private network namespace, and needs no credential. */
     if (server->host[0] != '\0') {
         (void)setenv("GOBLIN_OPEN", "memcache,redis,http,https,grpc", 1);
     }

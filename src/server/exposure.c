@@ -20,7 +20,9 @@ static bool is_loopback(const struct sockaddr_storage *address)
            (IN6_IS_ADDR_V4MAPPED(&v6->sin6_addr) && v6->sin6_addr.s6_addr[12] == IN_LOOPBACKNET);
 }
 
-int gb_exposure_is_local(const char *address, struct goblin_error *error)
+/* Returns 1 if only this host can reach a TCP address, 0 if others can, or an error of
+ * gb_listen_resolve. */
+static int is_local(const char *address, struct goblin_error *error)
 {
     struct sockaddr_storage resolved[GB_LISTEN_PLACES_MAX];
     const int count = gb_listen_resolve(resolved, address, error);
@@ -68,9 +70,9 @@ static int apply_without_credential(struct gb_server_listen *listen, struct gobl
 {
     /* A web page cannot make a browser accept the certificate for the page's own name. */
     listen->exposure.anonymous = listen->tls ? GB_ANONYMOUS_ALLOWED : GB_ANONYMOUS_LOCAL;
-    const int is_local = gb_exposure_is_local(listen->address, error);
-    if (is_local == 1 || is_local == GOBLIN_EOPTION) {
-        return is_local;
+    const int local = is_local(listen->address, error);
+    if (local == 1 || local == GOBLIN_EOPTION) {
+        return local;
     }
     if (listen->exposure.is_default) {
         (void)snprintf(listen->own_address, sizeof(listen->own_address), "127.0.0.1%s",
@@ -79,8 +81,8 @@ static int apply_without_credential(struct gb_server_listen *listen, struct gobl
         listen->exposure.is_confined = true;
         return GOBLIN_OK;
     }
-    if (is_local < 0) {
-        return is_local;
+    if (local < 0) {
+        return local;
     }
     return gb_explain_option(error,
                              "--%s %.150s: other hosts could reach every key without a credential; "
@@ -95,10 +97,14 @@ int gb_exposure_apply(struct gb_server_listen *listen, size_t count, struct gobl
     int rc = GOBLIN_OK;
     for (size_t i = 0; rc >= 0 && i < count; i++) {
         struct gb_exposure *exposure = &listen[i].exposure;
-        if (exposure->is_open || exposure->access == GB_KEYS_NOT_REACHED ||
-            exposure->access == GB_KEYS_WITH_LOGIN ||
+        if (exposure->access == GB_KEYS_NOT_REACHED || exposure->access == GB_KEYS_WITH_LOGIN ||
             gb_listen_unix_path(listen[i].address) != nullptr) {
             exposure->anonymous = GB_ANONYMOUS_ALLOWED;
+        } else if (exposure->is_open) {
+            exposure->anonymous = GB_ANONYMOUS_ALLOWED;
+            exposure->is_exposed =
+                exposure->access == GB_KEYS_FOR_ANYONE &&
+                (protected != nullptr || is_local(listen[i].address, nullptr) == 0);
         } else if (exposure->access == GB_KEYS_WITH_TOKEN) {
             /* So that `write anonymous` in a reloaded token file does not get around the rule. */
             exposure->anonymous = GB_ANONYMOUS_REFUSED;

@@ -43,16 +43,13 @@ struct gb_exposure {
     /* gb_exposure_apply sets these. */
     enum gb_anonymous anonymous;
     bool is_confined;
+    bool is_exposed; /* and is served all the same, because it is open */
 };
 
-/* Applies the rule to all listeners. A confined listener's address then points to its `own_address`.
+/* Applies the rule to all listeners. A confined listener's new address is in its `own_address`.
  * Errors: GOBLIN_EOPTION for an exposed listener, with both remedies; those of gb_listen_resolve.
  * Blocks: while it resolves host names. */
 int gb_exposure_apply(struct gb_server_listen *listen, size_t count, struct goblin_error *error);
-
-/* Returns 1 if only this host can reach a TCP address, 0 if others can, or an error of
- * gb_listen_resolve. */
-int gb_exposure_is_local(const char *address, struct goblin_error *error);
 
 /* If the rule has restricted the listener, describes that and how to lift it, and returns true. */
 bool gb_exposure_describe(const struct gb_server_listen *listen, struct goblin_error *out);

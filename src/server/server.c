@@ -170,6 +170,7 @@ static int add_listener(struct gb_server *server, const struct gb_server_listen 
             .is_unix = places[i].is_unix,
             .is_confined = listen->exposure.is_confined,
             .anonymous = listen->exposure.anonymous,
+            .exposed_as = listen->exposure.is_exposed ? listen->option : nullptr,
             .idle_ms = listen->keeps_idle && server->options.limits.idle_ms == 0
                            ? -1
                            : server->limits.set.idle_ms,

@@ -171,29 +171,21 @@ static void fill_store(struct program *program)
     }
 }
 
-/* Adds the memcached listeners. They are open, as memcached's are, so an address that other hosts
- * reach only causes a warning. */
+/* Adds the memcached listeners, which are open, as memcached's are. */
 static void fill_addresses(struct program *program)
 {
     const struct gb_memcached_settings *settings = &program->settings;
     for (unsigned i = 0; i < settings->listen_count; i++) {
-        const char *address = settings->listen[i].address;
         bool tls = settings->tls && settings->listen[i].tls != GB_MEMCACHED_TLS_OFF;
         bool has_login = settings->auth_file != NULL ||
                          (tls && settings->tls_options.clients == GB_TLS_CLIENTS_REQUIRED);
-        if (!has_login && settings->unix_path == nullptr &&
-            gb_exposure_is_local(address, &(struct goblin_error){}) == 0) {
-            (void)gb_print_error(
-                GB_EXIT_OK,
-                "memcached: %s: anyone can read, write and flush; use -Y, or -l 127.0.0.1",
-                address);
-        }
         program->server.listen[program->server.listen_count++] = (struct gb_server_listen){
             .protocol = &gb_memcache_protocol,
             .options = program->memcache,
-            .address = address,
+            .address = settings->listen[i].address,
             .option = "memcache",
-            .exposure = {.is_open = true},
+            .exposure = {.access = has_login ? GB_KEYS_WITH_LOGIN : GB_KEYS_FOR_ANYONE,
+                         .is_open = true},
             .tls = tls,
         };
     }
@@ -344,6 +336,18 @@ static void restate_error(const struct program *program, int result, struct gobl
     gb_explain_replace(error, "(--index packed)", "(-o index=packed)");
 }
 
+static void warn_of_exposed(const struct gb_server_options *server)
+{
+    for (size_t i = 0; i < server->listen_count; i++) {
+        if (server->listen[i].exposure.is_exposed && !server->listen[i].admin) {
+            (void)gb_print_error(
+                GB_EXIT_OK,
+                "memcached: %s: anyone can read, write and flush; use -Y, or -l 127.0.0.1",
+                server->listen[i].address);
+        }
+    }
+}
+
 /* Runs the server until it shuts down, then removes the pid file. Returns the exit code. */
 static int run_server(struct program *program)
 {
@@ -371,6 +375,7 @@ static int run_server(struct program *program)
         gb_exposure_apply(program->server.listen, program->server.listen_count, &error) < 0) {
         code = report_error(EX_USAGE, &error);
     } else {
+        warn_of_exposed(&program->server);
         int result = gb_server_run(&program->server, &error);
         bool refused = result == GOBLIN_EOPTION || result == -ENOSPC || result == -ENOMEM ||
                        result == GOBLIN_ENOTSTORE || result == GOBLIN_EDRIVE;

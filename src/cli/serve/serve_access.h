@@ -1,4 +1,4 @@
-/* Reports the files of passwords and tokens that cannot have the effect which the operator intends. */
+/* Reports the files of passwords and tokens that cannot have their intended effect. */
 #ifndef GB_CLI_SERVE_ACCESS_H
 #define GB_CLI_SERVE_ACCESS_H
 

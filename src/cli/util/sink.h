@@ -2,10 +2,11 @@
  * A sink is the destination of a value or a backup: standard output or a file.
  *
  * A file is treated as cp treats it: symbolic links are followed, and an existing file keeps its
- * mode, owner, extended attributes and hard links. Only its owner can read a new file. The data for a regular file goes to a temporary
- * file (a draft, see draft.h), which is renamed into place at the end. If a rename cannot preserve
- * those properties, the complete draft is copied over the file instead. Either way, an error or a
- * kill does not leave the user without a complete copy. Nothing is opened before gb_sink_open.
+ * mode, owner, extended attributes and hard links. Only its owner can read a new file. The data for
+ * a regular file goes to a temporary file (a draft, see draft.h), which is renamed into place at
+ * the end. If a rename cannot preserve those properties, the complete draft is copied over the file
+ * instead. Either way, an error or a kill does not leave the user without a complete copy. Nothing
+ * is opened before gb_sink_open.
  */
 #ifndef GB_CLI_SINK_H
 #define GB_CLI_SINK_H

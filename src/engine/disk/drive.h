@@ -96,7 +96,7 @@ int gb_drives_write_mode(struct gb_drive *drives, unsigned count, enum goblin_mo
 int gb_drives_record_strayed_lane(struct gb_drive *drive, unsigned lane, bool retry);
 
 /* A directory visitor that counts, in the unsigned at `arg`, the files that keep a directory from
- * being empty. The superblock, lost+found and the server's CREATOR, which precedes a store, do not. */
+ * being empty. The superblock, lost+found and the server's file CREATOR do not. */
 int gb_drive_count_other_files(void *arg, const char *name);
 
 #endif

@@ -124,8 +124,8 @@ int64_t gb_origin_head_update(struct gb_http_text stored, struct gb_http_text up
  * not a proxy still sends ("asks with") these fields to its origin. */
 bool gb_origin_head_asks(struct gb_http_text name);
 
-/* Returns a hash, never 0, of the request's field lines that could identify a user. A credential can
- * have any name, so these are all but a few that browsers and tools send for everyone. */
+/* Returns a hash, never 0, of the request's field lines that could identify a user. A credential
+ * can have any name, so these are all but a few that browsers and tools send for everyone. */
 uint64_t gb_origin_head_requester(struct gb_http_text lines);
 
 /* Returns whether a Vary field in a response's `lines` lists `name`. */

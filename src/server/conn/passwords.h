@@ -15,8 +15,8 @@ enum { GB_PASSWORDS_LOGIN_MAX = 1024 }; /* bytes of a name and a password togeth
 
 struct gb_passwords;
 
-/* Errors: those of gb_textfile_open; -EINVAL for a malformed line, an empty password, or for more than 64 KiB of names
- * and passwords. `error` explains each. */
+/* Errors: those of gb_textfile_open; -EINVAL for a malformed line, an empty password, or more than
+ * 64 KiB of names and passwords. `error` explains each. */
 int gb_passwords_load(struct gb_passwords **out, const char *path, struct goblin_error *error);
 void gb_passwords_free(struct gb_passwords *auth);
 

@@ -58,7 +58,8 @@ struct gb_listener {
     bool sentinel;    /* Redis only: tells clients where the leader is, and serves no objects */
     bool is_confined; /* a default address that was moved to loopback, for lack of a credential */
     enum gb_anonymous anonymous;
-    int64_t idle_ms;                    /* idle timeout of its connections; < 0: no limit */
+    const char *exposed_as; /* its name for --open, if only that lets it start; otherwise NULL */
+    int64_t idle_ms;        /* idle timeout of its connections; < 0: no limit */
     char address[GB_LOOP_ADDRESS_TEXT]; /* as bound: "127.0.0.1:43211", "[::1]:80", a path */
 };
 

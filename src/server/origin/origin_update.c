@@ -36,7 +36,7 @@ bool gb_origin_build_meta(struct gb_origin_fill *fill, const struct gb_origin_he
     /* First the full metadata, with all headers. */
     gb_http_meta_begin(&writer, fill->object.full_meta, size);
     const uint64_t source = fill->origin->source.number;
-    /* Only a response that is never fresh, and may be validated by its date, needs its requester. */
+    /* Only a response that is never fresh and has a date needs its requester. */
     uint64_t requester = 0;
     if (head->cache.modified_s != GB_CACHE_CONTROL_ABSENT &&
         (head->cache.control.no_cache || gb_cache_control_lifetime(&head->cache) == 0)) {

@@ -174,6 +174,13 @@ def test_open_lifts_no_credential(site):
     assert Client(site.process.ports["redis"])("GET", "key").startswith("NOAUTH")
 
 
+def test_the_metrics_show_what_open_exposes(site):
+    prepare(site)
+    start(site, *f"{SERVE} --redis 0.0.0.0:6379 --http 127.0.0.1:8080 --open redis,http".split())
+    expect(re.findall(r"^goblin_server_exposed.*", request(8080, "/metrics")[1], re.MULTILINE),
+           ['goblin_server_exposed{listener="redis",address="0.0.0.0:6379"} 1'])
+
+
 def test_the_admin_listener_shows_no_key_beside_a_password(site):
     prepare(site)
     errors = start(site, *f"{SERVE} --redis 127.0.0.1:0 {PASSWORD} --admin 0 --http unix:./http.sock".split())

@@ -98,6 +98,20 @@ static void write_gauges(FILE *out, const struct gb_context *context)
                   (double)gb_context_uptime_ms(context) / 1000);
 }
 
+static void write_exposed(FILE *out, const struct gb_context *context)
+{
+    gb_http_write_metric_header(out, "goblin_server_", "exposed",
+                                "1 for each listener that serves keys only because it is open",
+                                "gauge");
+    for (unsigned i = 0; i < context->listener_count; i++) {
+        const struct gb_listener *listener = &context->listeners[i];
+        if (listener->exposed_as != nullptr) {
+            (void)fprintf(out, "goblin_server_exposed{listener=\"%s\",address=\"%s\"} 1\n",
+                          listener->exposed_as, listener->address);
+        }
+    }
+}
+
 /* Writes the certificate's expiry time. One metric suffices, because all protocols use the same
  * --certificate files. */
 static void write_certificate_expiry(FILE *out, const struct gb_certs *certs)
@@ -184,6 +198,7 @@ static int write_metrics(const struct gb_http *http, char **text, size_t *len)
     gb_context_sum_metrics(loop->context, snapshot);
     write_store_metrics(out, loop->store);
     write_gauges(out, loop->context);
+    write_exposed(out, loop->context);
     write_certificate_expiry(out, gb_tls_certs(http->tls));
     write_counters(out, snapshot);
     write_latencies(out, snapshot);
