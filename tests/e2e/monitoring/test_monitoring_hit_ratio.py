@@ -122,7 +122,7 @@ class HottestKeys(Case):
     def test_they_need_the_permission_to_list(self):
         pathlib.Path(self.work, "tokens").write_text("read a-token-that-may-read\nadmin a-token-that-may-do-all\n")
         reader, admin = ({"Authorization": "Bearer a-token-that-may-" + verb} for verb in ("read", "do-all"))
-        self.serve("--http-tokens", "tokens", "--http-map", "/files/=public:", "--admin", "0")
+        self.serve("--http-tokens", "tokens", "--http-map", "/files/=public:", "--admin", "0", "--open", "memcache")
         self.get(self.random.choices(["public:a", "secret"], k=5000))
         self.assertEqual(self.request("/files/?hot").status, 401)
         self.assertEqual(list(hottest(self.request("/files/?hot", reader))), ["a"])

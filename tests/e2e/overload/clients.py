@@ -98,7 +98,7 @@ class Http(Protocol):
         return {}
 
     def head(self, method, key, fields):
-        fields = {"host": "cache.test", **fields, **self.fields(method, "/" + key)}
+        fields = {"host": "localhost", **fields, **self.fields(method, "/" + key)}
         lines = [f"{method} /{key} HTTP/1.1", *(f"{name}: {value}" for name, value in fields.items())]
         return "\r\n".join([*lines, "", ""]).encode()
 
@@ -129,7 +129,7 @@ class S3(Http):
     def fields(self, method, path):
         """Signs the request with Signature Version 4."""
         date = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
-        signed = {"host": "cache.test", "x-amz-content-sha256": "UNSIGNED-PAYLOAD", "x-amz-date": date}
+        signed = {"host": "localhost", "x-amz-content-sha256": "UNSIGNED-PAYLOAD", "x-amz-date": date}
         scope = [date[:8], "us-east-1", "s3", "aws4_request"]
         request = "\n".join([method, path, "", *(f"{name}:{value}" for name, value in signed.items()),
                              "", ";".join(signed), "UNSIGNED-PAYLOAD"])
