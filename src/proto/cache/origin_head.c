@@ -476,7 +476,7 @@ static bool may_identify(struct gb_http_text name)
             return false;
         }
     }
-    return !gb_origin_head_asks(name);
+    return equals_nocase(name, "User-Agent") || !gb_origin_head_asks(name);
 }
 
 uint64_t gb_origin_head_requester(struct gb_http_text lines)

@@ -303,6 +303,9 @@ static bool vary_by_site_headers(struct gb_origin_fill *fill, int status)
     const struct gb_http_text lines = {fill->response.bytes, fill->response.len};
     const bool keeps_vary =
         status == 304 && gb_origin_head_find(lines, GB_HTTP_TEXT("Vary")).at == nullptr;
+    if (keeps_vary && fill->request.conditions != GB_ORIGIN_CONDITIONS_STORED) {
+        return true; /* the 304 is for the client's own copy */
+    }
     struct gb_http_text rest = fill->request.lines;
     struct gb_http_text name;
     struct gb_http_text value;

@@ -99,6 +99,11 @@ class Headers(Front):
         self.await_stored("/linked", forged)
         self.assertEqual(self.send("/linked").getheader("Link"), "<//None/app.js>")
 
+    def test_a_304_for_the_clients_own_copy_gets_no_vary(self):
+        self.script(lambda o: o.reply(b"", 'ETag: "1"', status=304))
+        response = self.send("/own", ("X-Forwarded-Proto", "https"), ("If-None-Match", '"1"'))
+        self.assertEqual((response.status, response.getheader("Vary")), (304, None))
+
     def test_a_validation_keeps_the_variants_of_a_site_apart(self):
         def answer(o):
             if o.headers["If-None-Match"]:

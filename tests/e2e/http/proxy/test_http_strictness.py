@@ -92,7 +92,7 @@ class Proxy(Strictness, Rig):
                 return o.reply(b"", *confirmation, status=304, control=None)
             return o.reply(f"file of {o.headers[name]}".encode(), MODIFIED, *lines, control=None)
         for number, (name, lines, confirmation) in enumerate((
-                ("X-Api-Key", [], []), ("X-Api-Key", [], [MODIFIED]), ("X-Api-Key", [ETAG], []),
+                ("X-Api-Key", [], []), ("User-Agent", [], []), ("X-Api-Key", [], [MODIFIED]), ("X-Api-Key", [ETAG], []),
                 ("Cookie", ["Cache-Control: no-cache"], []),
                 ("Authorization", ["Cache-Control: max-age=0, must-revalidate"], []))):
             self.script(answer)
