@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "server/server_internal.h"
 #include "server/util/record_file.h"
 
 #define NAME "CREATOR"
@@ -25,18 +26,33 @@ enum gb_creator gb_creator_read(const struct goblin_options *store)
     return creator;
 }
 
+static void write_dir(const char *dir, enum gb_creator creator)
+{
+    if (read_dir(dir) == creator) {
+        return;
+    }
+    if (creator == GB_CREATOR_NONE) {
+        char path[PATH_MAX];
+        (void)snprintf(path, sizeof(path), "%s/" NAME, dir);
+        (void)unlink(path);
+    } else {
+        (void)gb_record_file_write(dir, NAME, &creator, sizeof(creator));
+    }
+}
+
 void gb_creator_write(const struct goblin_options *store, enum gb_creator creator)
 {
     for (size_t i = 0; i < store->dir_count; i++) {
-        if (read_dir(store->dirs[i]) == creator) {
-            continue;
-        }
-        if (creator == GB_CREATOR_NONE) {
-            char path[PATH_MAX];
-            (void)snprintf(path, sizeof(path), "%s/" NAME, store->dirs[i]);
-            (void)unlink(path);
-        } else {
-            (void)gb_record_file_write(store->dirs[i], NAME, &creator, sizeof(creator));
-        }
+        char superblock[PATH_MAX];
+        (void)snprintf(superblock, sizeof(superblock), "%s" GB_SERVER_SUPERBLOCK, store->dirs[i]);
+        const bool is_drive = access(superblock, F_OK) == 0;
+        write_dir(store->dirs[i], is_drive ? creator : GB_CREATOR_NONE);
+    }
+}
+
+void gb_creator_prepare(const struct goblin_options *store, enum gb_creator creator)
+{
+    for (size_t i = 0; i < store->dir_count; i++) {
+        write_dir(store->dirs[i], creator);
     }
 }

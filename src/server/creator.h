@@ -23,10 +23,13 @@ enum gb_creator : uint8_t {
 
 enum gb_creator gb_creator_read(const struct goblin_options *store);
 
-/* Makes `creator` the record in each directory that exists, or with GB_CREATOR_NONE removes it. The
- * engine takes a directory with only this file for empty, so it can precede the store's creation,
- * and a missing drive stays missing. A directory that fails is skipped: any one copy counts, and
+/* Makes `creator` the record on each of the store's drives, or with GB_CREATOR_NONE removes it. A
+ * directory without a drive is left without one. One that fails is skipped: any copy counts, and
  * the next start tries again. */
 void gb_creator_write(const struct goblin_options *store, enum gb_creator creator);
+
+/* The same before the store is created. The engine takes a directory with only this file for
+ * empty. */
+void gb_creator_prepare(const struct goblin_options *store, enum gb_creator creator);
 
 #endif

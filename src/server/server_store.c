@@ -223,7 +223,7 @@ static int open_with_creator(struct gb_server *server, const struct goblin_optio
         creator = GB_CREATOR_NONE; /* this start has chosen the mode */
     }
     if (creates) {
-        gb_creator_write(options, creator); /* first, so that no kill leaves a store without it */
+        gb_creator_prepare(options, creator); /* first, so that no kill leaves a store without it */
     }
     const int rc = goblin_open(&server->store, options, error);
     if (rc >= 0) {

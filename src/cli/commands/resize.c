@@ -13,6 +13,7 @@
 #include "base/modes.h"
 #include "base/progress.h"
 #include "cli/access/verbs.h"
+#include "server/creator.h"
 
 struct store_resize_settings {
     uint64_t size_bytes;
@@ -117,6 +118,23 @@ static enum gb_exit report_losses(const struct goblin_resize_result *losses)
     return GB_EXIT_OK;
 }
 
+/* Resizes the store, and moves the record of its creator to the new drives. */
+static int resize_store(const struct goblin_resize_options *options, struct goblin_error *error)
+{
+    const struct goblin_options before = {.dirs = options->from_dirs,
+                                          .dir_count = options->from_dir_count};
+    enum gb_creator creator = gb_creator_read(&before);
+    if (creator == GB_CREATOR_SERVE && options->mode != nullptr) {
+        creator = GB_CREATOR_NONE; /* the mode has been chosen */
+    }
+    const int result = goblin_resize(options, error);
+    if (result >= 0) {
+        gb_creator_write(options->store, creator);
+        gb_creator_write(&before, creator);
+    }
+    return result;
+}
+
 static enum gb_exit run_resize(const struct gb_verb_call *call)
 {
     const struct store_resize_settings *settings = call->settings;
@@ -145,7 +163,7 @@ static enum gb_exit run_resize(const struct gb_verb_call *call)
         result = choose_drives(&store, dirs, settings, &error);
     }
     if (result >= 0) {
-        result = goblin_resize(&options, &error);
+        result = resize_store(&options, &error);
     }
     gb_progress_clear(&progress);
     if (result >= 0) {

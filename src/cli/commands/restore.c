@@ -27,6 +27,7 @@
 #include "cli/access/verbs.h"
 #include "cli/commands/backup.h"
 #include "cli/util/stream.h"
+#include "server/creator.h"
 #include "server/sizing.h"
 
 #define DEFAULT_MEMORY_BYTES (256 * GB_MIB)
@@ -324,6 +325,11 @@ static enum gb_exit fill_store(struct restoring *restoring, const char *name)
             outcome = advise_on_space(session.store);
         }
         code = report_failure(restoring, rc, outcome);
+    } else {
+        /* So that no later start empties the store by default. */
+        gb_creator_write(
+            &(struct goblin_options){.dirs = session.dirs, .dir_count = session.dir_count},
+            GB_CREATOR_NONE);
     }
     return gb_session_close(&session, code);
 }

@@ -21,7 +21,6 @@
 #include <goblin/goblin.h>
 
 #include "base/explain.h"
-#include "base/macros.h"
 
 /* Returns whether the directory is absent, or empty apart from lost+found and the file that
  * precedes a store (server/creator.h). */
@@ -38,7 +37,8 @@ bool gb_mounts_is_unused(const char *name)
             break;
         }
         empty = strcmp(entry->d_name, ".") == 0 || strcmp(entry->d_name, "..") == 0 ||
-                strcmp(entry->d_name, "lost+found") == 0 || gb_has_prefix(entry->d_name, "CREATOR");
+                strcmp(entry->d_name, "lost+found") == 0 || strcmp(entry->d_name, "CREATOR") == 0 ||
+                strcmp(entry->d_name, "CREATOR.new") == 0;
     }
     (void)closedir(dir);
     return empty;

@@ -2,7 +2,6 @@
  * Operations on one drive: choosing the I/O backend, locking the directory, reading and writing the
  * superblock, and erasing the drive. drives.c combines them for all drives of a store.
  */
-#include "base/macros.h"
 #include "engine/disk/drive_internal.h"
 
 #include <errno.h>
@@ -104,7 +103,7 @@ int gb_drives_choose_io(struct gb_io **io, const struct goblin_options *options,
 int gb_drive_count_other_files(void *arg, const char *name)
 {
     if (strcmp(name, NAME) != 0 && strcmp(name, "lost+found") != 0 &&
-        !gb_has_prefix(name, "CREATOR")) {
+        strcmp(name, "CREATOR") != 0 && strcmp(name, "CREATOR.new") != 0) {
         ++*(unsigned *)arg;
     }
     return 0;

@@ -147,16 +147,13 @@ static void finish_failed_put(struct gb_mc_session *session, int result)
     gb_mc_put_free(session);
 }
 
-/* As in memcached, a failed set in a cache also removes the key's old value. So does a failed set
- * with an expiry in volatile mode. Otherwise the old value stays, unless the server is emulating
- * memcached -M (limits_item). */
+/* As in memcached, a failed set also removes the key's old value. In store mode the old value
+ * stays, unless the server is emulating memcached -M (limits_item). */
 void gb_mc_put_refuse(struct gb_mc_session *session, int error)
 {
     const struct gb_mc_request *request = &session->event.request;
     bool sets = request->verb == GB_MC_SET || request->verb == GB_MC_MS || request->mode == 'S';
-    const enum goblin_mode mode = session->mc_loop->loop->context->mode;
-    bool caches = mode == GOBLIN_MODE_CACHE ||
-                  (mode == GOBLIN_MODE_VOLATILE && request->exptime_s != 0) ||
+    bool caches = session->mc_loop->loop->context->mode != GOBLIN_MODE_STORE ||
                   session->mc_loop->memcache->options.limits_item;
     session->put_error = error;
     if (sets && caches) {

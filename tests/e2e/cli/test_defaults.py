@@ -50,13 +50,13 @@ def test_an_import_that_does_not_fit_gets_errors(site):
     expect(redis("DBSIZE"), len(replies) - len(errors))
 
 
-def test_a_failed_set_of_a_memcached_client_leaves_no_stale_page(site):
+def test_a_failed_set_of_a_memcached_client_leaves_no_stale_value(site):
     start(site, "--max-value", "1K")
     memcached = site.memcached()
-    for key, ttl in (b"page", 60), (b"setting", 0):
+    for key, ttl in (b"page", 60), (b"price", 0):
         expect(memcached(b"set %b 0 %d 3\r\nold" % (key, ttl)), b"STORED")
         assert memcached(b"set %b 0 %d 8000\r\n%b" % (key, ttl, PAGE)).startswith(b"SERVER_ERROR")
-    expect(site.redis("MGET", "page", "setting"), [None, b"old"])
+    expect(site.redis("MGET", "page", "price"), [None, None])
 
 
 def test_an_option_for_a_cache_makes_a_cache(site):
@@ -91,8 +91,11 @@ def test_the_unused_cache_of_a_service_counts_as_new(site):
     start(site, redis=False)
     site.process.stop()
     expect(mode_after_start(site), "volatile")
-    goblin("resize", site.directory + "/store", "--mode", "cache")
-    expect(mode_after_start(site), "cache")
+    start(site, redis=False, store="named")
+    site.process.stop()
+    for store in "store", "named":
+        goblin("resize", f"{site.directory}/{store}", "--mode", "cache")
+        expect(mode_after_start(site, store=store), "cache")
 
 
 def test_the_banner_names_the_mode_and_the_durability(site):
@@ -151,6 +154,28 @@ def test_memcached_starts_empty_after_a_kill_in_its_first_start(site):
         (store / name).write_text("m")
     goblin("init", str(store), "--size", "32M")
     assert not survives(site)
+
+
+def test_memcached_starts_empty_on_another_drive(site):
+    d = site.directory
+    assert not survives(site)
+    goblin("resize", d + "/store", "--add", d + "/moved", "--remove", d + "/store")
+    os.rmdir(d + "/store")
+    os.rename(d + "/moved", d + "/store")
+    assert not survives(site)
+
+
+def test_memcached_keeps_what_was_restored_for_it(site):
+    expect(memcached(site, b"set role 0 0 5\r\nadmin"), b"STORED")
+    goblin("backup", site.directory + "/store", site.directory + "/saved")
+    goblin("restore", site.directory + "/saved", site.directory + "/store", "--overwrite")
+    expect(memcached(site, b"get role"), b"VALUE role 0 5")
+
+
+def test_a_directory_with_other_files_becomes_no_store(site):
+    pathlib.Path(site.directory, "CREATORS.md").touch()
+    done = subprocess.run([GOBLIN, "init", site.directory, "--size", "32M"], capture_output=True, timeout=60, check=False)
+    expect((done.returncode, os.listdir(site.directory)), (3, ["CREATORS.md"]))
 
 
 def test_memcached_keeps_a_cache_that_it_did_not_create(site):
