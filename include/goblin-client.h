@@ -25,9 +25,8 @@ extern "C" {
 #endif
 
 /* Beside these: -EINVAL (a bad request), -EMSGSIZE (over 4 MiB), -EACCES (the token), -ENOSPC (the
- * quota, or too many watches), -ENOTSUP (the cluster's release lacks the call), -EPROTO, -ENOMEM,
- * -ECANCELED (the client was closed), GOBLIN_ECORRUPT (a value is damaged on every node; a put or a
- * delete of its key ends that). */
+ * quota, or too many watches), -EPROTO, -ENOMEM, -ECANCELED (the client was closed),
+ * GOBLIN_ECORRUPT (a value is damaged on every node; a put or a delete of its key ends that). */
 enum goblin_client_error {
     GOBLIN_CLIENT_EUNAVAILABLE = -3002, /* no node could serve it within the timeout */
     GOBLIN_CLIENT_EUNKNOWN = -3003      /* the write may or may not have been committed */

@@ -50,8 +50,7 @@ struct gb_client_call {
     struct gb_channel_call attempt; /* First member. The caller sets its path and request. */
     const ProtobufCMessageDescriptor *response_type;
     bool writes;
-    bool any_node;           /* send it to the nearest node instead of the leader */
-    bool may_be_unsupported; /* nodes of an older release lack the method */
+    bool any_node; /* send it to the nearest node instead of the leader */
     /* Set for a streaming call, which is reopened whenever its stream breaks; otherwise NULL.
      * Receives each response, and must not finish the call. */
     void (*on_response)(struct gb_client_call *call, const void *message);
@@ -80,8 +79,6 @@ struct gb_client_call {
     } placement;
     unsigned attempts;   /* attempts since the last response */
     uint64_t attempt_id; /* differs for each attempt, and so identifies a stream */
-    /* One bit for each node that was found to lack the method since the last response. */
-    uint32_t unsupported_nodes;
     /* Index of the node of the latest attempt. */
     size_t node;
     /* The channel's received_bytes when the node was last known to be alive. */

@@ -82,7 +82,6 @@ int goblin_client_read_range_sized(struct goblin_client *client,
         .attempt.path = "/goblin.v1.Coordination/Range",
         .response_type = &goblin__v1__range_response__descriptor,
         .any_node = ours.allow_stale,
-        .may_be_unsupported = true,
     };
     struct gb_client_response *response = NULL;
     int rc = gb_blocking_call(client, &call, &message.base, &response);

@@ -89,7 +89,6 @@ int goblin_client_renew_sized(struct goblin_client *client,
     const struct gb_client_call call = {
         .attempt.path = "/goblin.v1.Coordination/Renew",
         .response_type = &goblin__v1__renew_response__descriptor,
-        .may_be_unsupported = true,
     };
     Goblin__V1__RenewRequest message = GOBLIN__V1__RENEW_REQUEST__INIT;
     struct gb_client_response *response = NULL;

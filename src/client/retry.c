@@ -151,32 +151,6 @@ static void handle_exhaustion(struct gb_client_call *call)
     set_timer(call, now_ms + (has_tried_all ? FULL_PAUSE_MS : 0));
 }
 
-static void finish_unsupported(struct gb_client_call *call)
-{
-    (void)snprintf(call->attempt.text, sizeof(call->attempt.text),
-                   "the cluster runs a release without this call; upgrade its nodes");
-    gb_retry_finish(call, -ENOTSUP);
-}
-
-/* Handles UNIMPLEMENTED for a method that older releases lack. During an upgrade another node may
- * have the method, so the call fails early only if all nodes lack it and no further nodes can turn
- * up. A stream, which normally has no deadline, searches only as long as other calls do. */
-static void handle_unsupported_method(struct gb_client_call *call)
-{
-    struct goblin_client *client = call->client;
-    static_assert(GB_CLIENT_NODES_MAX <= 32, "lacking_nodes has a bit for each");
-    call->unsupported_nodes |= UINT32_C(1) << call->node;
-    if (call->unsupported_nodes == (UINT64_C(1) << client->node_count) - 1 &&
-        !client->route_pending && !gb_client_is_balanced(client)) {
-        finish_unsupported(call);
-        return;
-    }
-    if (call->deadline_ms == INT64_MAX) {
-        call->deadline_ms = gb_client_now_ms() + client->options.timeout_ms;
-    }
-    handle_node_failure(call);
-}
-
 /* Returns the header of a response of any type. The header is the first field of every response. */
 static const Goblin__Proto__ResponseHeader *header_of(const void *message)
 {
@@ -233,12 +207,6 @@ static void on_end(struct gb_channel_call *attempt)
         gb_retry_finish(call, GOBLIN_ECORRUPT);
         break;
     case GB_RPC_UNIMPLEMENTED:
-        if (call->may_be_unsupported) {
-            handle_unsupported_method(call);
-        } else {
-            gb_retry_finish(call, -EPROTO);
-        }
-        break;
     case GB_RPC_INVALID_ARGUMENT:
         gb_retry_finish(call, -EPROTO);
         break;
@@ -276,7 +244,6 @@ static void on_message(struct gb_channel_call *attempt, struct goblin_slice byte
         call->attempts = 0;
         call->placement.refusals = 0;
         call->placement.was_served = true;
-        call->unsupported_nodes = 0;
         call->deadline_ms = INT64_MAX;
         call->node_received_bytes = client->channels[call->node].received_bytes;
         set_timer(call, gb_client_now_ms() + SILENCE_MS);
@@ -405,8 +372,6 @@ void gb_retry_run_timers(struct goblin_client *client)
             if (time_out_attempt(call)) {
                 silent[call->node] = true;
             }
-        } else if (now_ms >= call->deadline_ms && call->unsupported_nodes != 0) {
-            finish_unsupported(call);
         } else if (now_ms >= call->deadline_ms) {
             gb_retry_finish(call, GOBLIN_CLIENT_EUNAVAILABLE);
         } else {

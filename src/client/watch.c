@@ -405,7 +405,6 @@ static int encode_prefix(struct goblin_client_watch *watch,
     watch->call = (struct gb_client_call){
         .attempt = {.path = "/goblin.v1.Coordination/WatchPrefix", .request = {body, size}},
         .response_type = &goblin__v1__watch_prefix_response__descriptor,
-        .may_be_unsupported = true,
         .on_response = on_prefix_response,
         .done = on_stream_done,
     };

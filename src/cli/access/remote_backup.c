@@ -70,9 +70,8 @@ static int explain_status(const struct backup_transfer *transfer, int status)
     const char *reason = transfer->response;
     if (status == 401 || status == 403) {
         reason = "pass --token-file with a write token, or an admin token if the server maps paths";
-    } else if ((status == 405 && strstr(reason, "admin listener") == NULL) ||
-               (status == 400 && reason[0] == '\0')) {
-        reason = "it is read-only, or of an earlier release";
+    } else if (status == 405 && strstr(reason, "admin listener") == NULL) {
+        reason = "it is read-only";
     }
     return gb_explain_fail(transfer->error, status == 409 ? -EEXIST : -EIO,
                            "the server returned %d%s%.*s", status, reason[0] != '\0' ? ": " : "",

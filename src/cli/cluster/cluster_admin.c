@@ -48,17 +48,6 @@ static uint64_t number_of(const json_t *object, const char *name)
     return (uint64_t)json_integer_value(json_object_get(object, name));
 }
 
-/* Returns the text for a member's HEALTH column. Release 0.2 has no "health" field: there, only the
- * leader reports on members, and only whether they are ready. */
-static const char *health_of(const json_t *member)
-{
-    const json_t *ready = json_object_get(member, "ready");
-    if (json_object_get(member, "health") != NULL || ready == NULL) {
-        return text_of(member, "health");
-    }
-    return json_is_true(ready) ? "healthy" : "not ready";
-}
-
 static void print_member(const json_t *member, uint64_t leader)
 {
     uint64_t id = number_of(member, "id");
@@ -76,29 +65,25 @@ static void print_member(const json_t *member, uint64_t leader)
     if (number_of(member, "capacity_bytes") != 0) {
         (void)gb_units_format_size(capacity, sizeof(capacity), number_of(member, "capacity_bytes"));
     }
-    (void)printf("%-4" PRIu64 " %-8s %-12s %-8s %-10s %-22s %s\n", id, role, health_of(member), lag,
-                 capacity, text_of(member, "peer"), text_of(member, "grpc"));
+    (void)printf("%-4" PRIu64 " %-8s %-12s %-8s %-10s %-22s %s\n", id, role,
+                 text_of(member, "health"), lag, capacity, text_of(member, "peer"),
+                 text_of(member, "grpc"));
 }
 
 /* Prints the node's overall assessment of the cluster's health. */
 static void print_verdict(const json_t *status)
 {
     const char *reason = json_string_value(json_object_get(status, "reason"));
-    if (reason == NULL) {
-        (void)puts("no verdict: this node runs an older release\n");
-    } else {
-        (void)printf("%s%s%s\n\n", text_of(status, "verdict"), reason[0] != '\0' ? ": " : "",
-                     reason);
-    }
+    bool has_reason = reason != NULL && reason[0] != '\0';
+    (void)printf("%s%s%s\n\n", text_of(status, "verdict"), has_reason ? ": " : "",
+                 has_reason ? reason : "");
 }
 
 /* Prints the state of the node's data and log. An operator compares these lines to choose the
  * survivor for `cluster recover`. */
 static void print_data_state(const json_t *status)
 {
-    bool complete = json_object_get(status, "complete") != NULL /* absent in older releases */
-                        ? number_of(status, "complete") != 0
-                        : number_of(status, "copying") == 0;
+    bool complete = number_of(status, "complete") != 0;
     (void)printf("data: %s, last_term %" PRIu64 ", last_index %" PRIu64 "%s\n",
                  complete ? "complete" : "incomplete", number_of(status, "last_term"),
                  number_of(status, "last_index"),
@@ -118,10 +103,8 @@ static void print_quota(const json_t *status)
     (void)printf("\nquota: %" PRIu64 " of %" PRIu64 " keys, ", number_of(status, "keys"),
                  number_of(status, "quota_keys"));
     print_usage(status, "bytes", "quota_bytes");
-    if (number_of(status, "quota_key_bytes") != 0) { /* release 0.2 does not report it */
-        (void)fputs("; the keys take ", stdout);
-        print_usage(status, "key_bytes", "quota_key_bytes");
-    }
+    (void)fputs("; the keys take ", stdout);
+    print_usage(status, "key_bytes", "quota_key_bytes");
     (void)putchar('\n');
 }
 
