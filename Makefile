@@ -33,7 +33,7 @@ export PATH := $(CURDIR)/build/toolchain/bin:$(PATH)
 .PHONY: redis-sim
 .PHONY: cluster cluster-sim cluster-chaos netmany jitter pressure throttled clients format install clean
 .PHONY: cache-tests proxy-traffic need-build need-demo need-format need-check need-test need-test-all need-clients
-.PHONY: sanitizer-builds newest oldest s3 crowds outages need-coverage deb test-deb need-deb need-test-deb
+.PHONY: sanitizer-builds newest s3 crowds outages need-coverage deb test-deb need-deb need-test-deb
 .PHONY: reference test-arm64 need-arm64 overload valkey
 .PHONY: endurance
 .PHONY: recipes need-recipes test-container need-container
@@ -218,9 +218,6 @@ recipes: need-recipes ## the manual's recipes for Maven, Bazel, Nix, Nx and Turb
 newest: need-test-all ## the network tests against conda-forge's current libcurl and other libraries
 	scripts/newest
 
-oldest: need-test-all ## the network tests against the oldest libcurl and other libraries
-	scripts/oldest
-
 netmany: need-test ## check that CONNECTIONS (20000) unfinished requests leak nothing
 	@scripts/build dev integration_serve_many_threads
 	GOBLIN_CONNECTIONS=$(CONNECTIONS) build/dev/tests/integration_serve_many_threads
@@ -313,7 +310,7 @@ test-container: need-container ## build the Containerfile with buildah, and run 
 
 clean: ## remove the build outputs
 	rm -rf build/deb build/dist build/dev build/release build/asan build/tsan build/fuzz build/coverage \
-	    build/s3 build/arm64 build/newest build/oldest build/results build/recipes build/container build/valkey
+	    build/s3 build/arm64 build/newest build/results build/recipes build/container build/valkey
 
 need-build need-demo need-check need-test-all need-clients need-coverage need-deb need-arm64 \
     need-recipes need-dist need-studies:

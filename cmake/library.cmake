@@ -1,6 +1,6 @@
 # libgoblin, shared and static, made of the same objects that the programs and tests link.
 # The results of pkg_check_modules are cache variables, which an enclosing project shares.
-pkg_check_modules(GOBLIN_URING REQUIRED IMPORTED_TARGET liburing>=2.1)
+pkg_check_modules(GOBLIN_URING REQUIRED IMPORTED_TARGET liburing>=2.3)
 pkg_check_modules(GOBLIN_URCU REQUIRED IMPORTED_TARGET liburcu-bp>=0.11)
 pkg_check_modules(GOBLIN_XXHASH REQUIRED IMPORTED_TARGET libxxhash>=0.8)
 set(dependencies PkgConfig::GOBLIN_URING PkgConfig::GOBLIN_URCU PkgConfig::GOBLIN_XXHASH

@@ -1,11 +1,10 @@
 # goblin, goblin-bench and libgoblin-client, with the modules and libraries that only they need.
-# The minimum versions admit Ubuntu 22.04 and RHEL 9; `make oldest` tests most of them.
 pkg_check_modules(UV REQUIRED IMPORTED_TARGET libuv>=1.42)
 pkg_check_modules(GNUTLS REQUIRED IMPORTED_TARGET gnutls>=3.7)
-pkg_check_modules(CURL REQUIRED IMPORTED_TARGET libcurl>=7.76)
+pkg_check_modules(CURL REQUIRED IMPORTED_TARGET libcurl>=7.88)
 pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET jansson>=2.13)
 pkg_check_modules(NGHTTP2 REQUIRED IMPORTED_TARGET libnghttp2>=1.43)
-pkg_check_modules(PROTOBUF_C REQUIRED IMPORTED_TARGET libprotobuf-c>=1.3.3)
+pkg_check_modules(PROTOBUF_C REQUIRED IMPORTED_TARGET libprotobuf-c>=1.4)
 pkg_check_modules(ZLIB REQUIRED IMPORTED_TARGET zlib>=1.2.11)
 pkg_check_modules(EXPAT REQUIRED IMPORTED_TARGET expat>=2.2.10)
 

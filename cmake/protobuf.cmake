@@ -17,10 +17,6 @@ function(goblin_protos target)
         file(WRITE ${proto_scratch}/${name}.proto "${text}")
         execute_process(COMMAND ${PROTOC} --plugin=${PROTOC_GEN_C} --c_out=. ${name}.proto
             WORKING_DIRECTORY ${proto_scratch} COMMAND_ERROR_IS_FATAL ANY)
-        # Before version 1.4, the tags of structs begin with an underscore.
-        file(READ ${proto_scratch}/${name}.pb-c.h text)
-        string(REGEX REPLACE "(struct +)_([A-Z])" "\\1\\2" text "${text}")
-        file(WRITE ${proto_scratch}/${name}.pb-c.h "${text}")
         foreach(made ${name}.pb-c.c ${name}.pb-c.h)
             file(COPY_FILE ${proto_scratch}/${made} ${proto_include}/generated/${made}
                 ONLY_IF_DIFFERENT)

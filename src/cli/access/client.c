@@ -96,15 +96,6 @@ static const char *strip_scheme(const char *address, const char *scheme)
     return strncmp(address, scheme, len) == 0 ? address + len : NULL;
 }
 
-static const char *url_problem(CURLUcode code)
-{
-#if CURL_AT_LEAST_VERSION(7, 80, 0)
-    return curl_url_strerror(code);
-#else
-    return code == CURLUE_BAD_PORT_NUMBER ? "the port is not valid" : "the host is not valid";
-#endif
-}
-
 /* Sets the host and port of the URL from client->host, which is HOST:PORT. An IPv6 address may lack
  * its brackets, and PORT may be a service name. */
 static int set_host(struct gb_client *client, struct goblin_error *error)
@@ -136,7 +127,7 @@ static int set_host(struct gb_client *client, struct goblin_error *error)
     if (code == CURLUE_OK) {
         return GOBLIN_OK;
     }
-    return gb_explain_option(error, "%.200s: %s", host_port, url_problem(code));
+    return gb_explain_option(error, "%.200s: %s", host_port, curl_url_strerror(code));
 }
 
 static int configure_tls(struct gb_client *client, struct goblin_error *error)

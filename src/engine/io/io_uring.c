@@ -45,12 +45,6 @@
  * the attempts, queue_submit returns -EAGAIN. */
 #define SUBMIT_TRIES_MAX 64u
 
-#ifndef IORING_SETUP_COOP_TASKRUN /* liburing before 2.2 */
-#define OLD_LIBURING
-#define IORING_SETUP_SUBMIT_ALL   (1U << 7)
-#define IORING_SETUP_COOP_TASKRUN (1U << 8)
-#endif
-
 #define FLAGS_WANTED   (IORING_SETUP_CQSIZE | IORING_SETUP_SUBMIT_ALL)
 #define FLAGS_NEEDED   IORING_SETUP_CQSIZE
 #define FLAGS_FOR_LOOP (FLAGS_WANTED | IORING_SETUP_COOP_TASKRUN)
@@ -461,14 +455,7 @@ static int enter_and_wait(struct uring_queue *queue, const struct timespec *dead
         struct __kernel_timespec left = {.tv_sec = left_ns / 1000000000,
                                          .tv_nsec = left_ns % 1000000000};
         struct io_uring_cqe *cqe;
-#ifdef OLD_LIBURING
-        rc = io_uring_submit(&queue->ring);
-        if (rc >= 0) {
-            rc = io_uring_wait_cqe_timeout(&queue->ring, &cqe, &left);
-        }
-#else
         rc = io_uring_submit_and_wait_timeout(&queue->ring, &cqe, 1, &left, NULL);
-#endif
     }
     if (rc == -EAGAIN || rc == -EBUSY) {
         return queue_submit(&queue->base);

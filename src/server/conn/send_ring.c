@@ -20,10 +20,6 @@
 #include "base/assert.h"
 #include "base/low_fds.h"
 
-#ifndef IORING_SETUP_SUBMIT_ALL /* liburing before 2.2 */
-#define IORING_SETUP_SUBMIT_ALL (1U << 7)
-#endif
-
 struct gb_send_ring {
     struct io_uring uring;
 };

@@ -328,9 +328,6 @@ static curl_socket_t create_socket(void *arg, curlsocktype purpose, struct curl_
 {
     struct gb_origin_fill *fill = ((struct gb_origin_handle *)arg)->fill;
     (void)purpose;
-    if (fill->transfer.attempt.no_connect) {
-        return CURL_SOCKET_BAD;
-    }
     const int fd = socket(address->family, address->socktype | SOCK_CLOEXEC, address->protocol);
     int duplicate = -1;
     if (fd >= 0) {

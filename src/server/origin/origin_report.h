@@ -36,7 +36,6 @@ struct gb_origin_reports {
 struct gb_origin_attempt {
     bool no_retry;   /* the request is unsafe, so it must not be sent twice */
     bool sent;       /* the request may have reached the origin */
-    bool no_connect; /* a new connection would send an unsafe request again */
     bool reusable;   /* a GET without a body that was not retried: its handle may be reused */
     int local_error; /* the errno of a failure that is not the origin's; 0: none */
     /* The response's socket, once libcurl has stopped polling it; otherwise CURL_SOCKET_BAD. */

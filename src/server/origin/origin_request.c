@@ -235,8 +235,6 @@ void gb_origin_send_end(struct gb_origin_follower *follower)
 
 /* ---- options ------------------------------------------------------------------------------- */
 
-#if CURL_AT_LEAST_VERSION(7, 80, 0)
-
 /* Returns whether libcurl is about to repeat an unanswered request on another idle connection. */
 static bool is_retry_on_idle_connection(const struct gb_origin_fill *fill)
 {
@@ -311,46 +309,6 @@ static void watch_sending(struct gb_origin_handle *handle)
     (void)curl_easy_setopt(handle->easy, CURLOPT_PREREQDATA, handle);
 }
 
-#define UNSAFE_NEEDS_NEW_CONNECTION false
-
-#else
-
-/* An older libcurl reports a request only after sending it (CURLOPT_DEBUGFUNCTION), too late to
- * prevent a repetition. It repeats none on a new connection, so each unsafe request gets one.
- * That of a login must use the login's connection, so it may open no other after it was sent. */
-static int after_sending(CURL *easy, curl_infotype type, char *data, size_t len, void *arg)
-{
-    struct gb_origin_handle *handle = arg;
-    (void)data;
-    (void)len;
-    if (type == CURLINFO_HEADER_OUT) {
-        struct gb_origin_attempt *attempt = &handle->fill->transfer.attempt;
-        long local_port = 0;
-        (void)curl_easy_getinfo(easy, CURLINFO_LOCAL_PORT, &local_port);
-        handle->local_port = (int)local_port;
-        attempt->reusable = attempt->reusable && !attempt->sent;
-        attempt->sent = true;
-        /* If this connection is dead, the other idle ones probably are too. */
-        (void)curl_easy_setopt(easy, CURLOPT_FRESH_CONNECT, 1L);
-        if (attempt->no_retry) {
-            attempt->no_connect = handle->fill->transfer.login != NULL;
-            gb_origin_fill_reset_timeout(handle->fill);
-        }
-    }
-    return 0;
-}
-
-static void watch_sending(struct gb_origin_handle *handle)
-{
-    (void)curl_easy_setopt(handle->easy, CURLOPT_DEBUGFUNCTION, after_sending);
-    (void)curl_easy_setopt(handle->easy, CURLOPT_DEBUGDATA, handle);
-    (void)curl_easy_setopt(handle->easy, CURLOPT_VERBOSE, 1L);
-}
-
-#define UNSAFE_NEEDS_NEW_CONNECTION true
-
-#endif
-
 /* Sets the certificates to trust: `file`, or the system's bundle. libcurl caches a file's
  * certificates for the loop's later connections only if no certificate directory is set, so the
  * directory is cleared whenever there is a file. */
@@ -373,20 +331,13 @@ static void set_options(const struct gb_origin_options *options, struct gb_origi
     (void)curl_easy_setopt(easy, CURLOPT_PROXY, ""); /* ignore proxy variables in the environment */
     (void)curl_easy_setopt(easy, CURLOPT_HTTP_VERSION, CURL_HTTP_VERSION_1_1);
     if (options->redirects > 0) { /* otherwise only the origin's checked scheme is used */
-#if CURL_AT_LEAST_VERSION(7, 85, 0)
         (void)curl_easy_setopt(easy, CURLOPT_REDIR_PROTOCOLS_STR, "http,https");
-#else
-        (void)curl_easy_setopt(easy, CURLOPT_REDIR_PROTOCOLS,
-                               (long)(CURLPROTO_HTTP | CURLPROTO_HTTPS));
-#endif
         (void)curl_easy_setopt(easy, CURLOPT_FOLLOWLOCATION, 1L);
     }
     (void)curl_easy_setopt(easy, CURLOPT_MAXREDIRS, (long)options->redirects);
     (void)curl_easy_setopt(easy, CURLOPT_CONNECTTIMEOUT_MS, (long)options->timeout_ms);
-#if CURL_AT_LEAST_VERSION(7, 87, 0)
     /* Without this option, ending a transfer waits for the thread that resolves its host name. */
     (void)curl_easy_setopt(easy, CURLOPT_QUICK_EXIT, 1L);
-#endif
     /* Do not wait for a 100 Continue: the client is sending the body anyway. */
     (void)curl_easy_setopt(easy, CURLOPT_EXPECT_100_TIMEOUT_MS, 1L);
     watch_sending(handle);
@@ -457,9 +408,7 @@ uint64_t gb_origin_request_reservation(const struct gb_origin_fetch_args *args)
 static int choose_connection(struct gb_origin_fill *fill, const struct gb_origin_fetch_args *args)
 {
     /* Behind a load balancer, another connection may reach another replica. */
-    const bool is_repair = args->purpose == GB_ORIGIN_FOR_REPAIR;
-    const long is_alone =
-        is_repair || (UNSAFE_NEEDS_NEW_CONNECTION && args->unsafe && args->login == NULL);
+    const long is_alone = args->purpose == GB_ORIGIN_FOR_REPAIR;
     (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_FRESH_CONNECT, is_alone);
     (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_FORBID_REUSE, is_alone);
     if (args->login == NULL) {

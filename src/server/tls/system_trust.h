@@ -18,11 +18,7 @@
 static inline const char *gb_system_trust_file(CURL *easy)
 {
     char *built_in = NULL;
-#if CURL_AT_LEAST_VERSION(7, 84, 0)
     (void)curl_easy_getinfo(easy, CURLINFO_CAINFO, &built_in);
-#else
-    (void)easy;
-#endif
     if (built_in == NULL || access(built_in, R_OK) == 0) {
         return built_in;
     }
