@@ -26,7 +26,7 @@ static void roll_back(struct world *world, const struct machine *leader, struct 
 {
     struct gb_journal *journal = &machine->node->journal;
     uint64_t match = gb_consensus_match(leader->node, machine->id);
-    if (match <= journal->head.snapshot.index || leader->format == 1 || machine->format == 1) {
+    if (match <= journal->head.snapshot.index) {
         return;
     }
     world_trace(world, "node %llu is rolled back", (unsigned long long)machine->id);

@@ -372,7 +372,6 @@ static void check_deadline(struct world *world, const struct client *client, int
 {
     bool owed = world->calm && client->sent_ms > world->calm_since_ms && client->at != world->spare;
     bool refused = status == GB_KV_ENOTLEADER || status == GOBLIN_ETOOBIG ||
-                   (status == -ENOTSUP && world->upgrades) ||
                    (status == -EINVAL && client->job == JOB_TRANSFER) ||
                    (status == -EAGAIN && client->part.size != 0) ||
                    ((status == -ENOSPC || status == -EBUSY) && world->options.quota_keys != 0);

@@ -28,7 +28,7 @@ struct clustersim_options {
     bool trace;
     uint64_t quota_keys; /* these two are for world_create; a run draws them. 0: plenty */
     bool packed;         /* most opens of a data store choose the packed index; a run draws it */
-    bool old_founders;   /* they are of format 1 until a restart */
+    bool old_founders;   /* their directories are from release 0.2 */
 };
 
 /* X(name) */

@@ -196,9 +196,6 @@ void faults_step(struct world *world)
             if (world->rough && world_one_in(world, 10)) {
                 schedule_disk_failure(world, machine);
             }
-            if (machine->format == 1 && world_one_in(world, 2)) {
-                machine->format = GB_MESSAGE_FORMAT;
-            }
             machine_start(machine);
         }
     }

@@ -74,7 +74,6 @@ void machine_replace_disk(struct machine *machine)
 void machine_format(struct machine *machine, const struct gb_snapshot *floor)
 {
     machine->id = ++machine->world->next_id;
-    machine->format = floor != NULL ? machine->format : GB_MESSAGE_FORMAT;
     machine->member = machine->hurt = machine->barred = false;
     machine_create(machine, floor);
 }
@@ -82,20 +81,21 @@ void machine_format(struct machine *machine, const struct gb_snapshot *floor)
 void machine_create(struct machine *machine, const struct gb_snapshot *floor)
 {
     machine_replace_disk(machine);
-    machine->incarnation = machine->format == 1 ? 0 : gb_rng_next(&machine->world->rng) | 1;
+    machine->incarnation = machine->is_old ? 0 : gb_rng_next(&machine->world->rng) | 1;
     struct gb_journal_head head = {.cluster_id = 1, .id = machine->id, .data_is_empty = true};
     if (floor != NULL) {
         head = (struct gb_journal_head){1, machine->id, floor->term, 0, false, *floor};
     }
     GB_ASSERT(machine_open(machine, GB_NODE_JOURNAL) == GOBLIN_OK);
     struct goblin *store = machine->stores[GB_NODE_JOURNAL];
-    if (machine->format == 1) {
+    if (machine->is_old) {
         GB_ASSERT(gb_journal_create(store, &head) == 0);
     } else {
         GB_ASSERT(gb_bootstrap_journal(store, &head, machine->incarnation, 0) == 0);
     }
     GB_ASSERT(goblin_close(machine->stores[GB_NODE_JOURNAL]) == GOBLIN_OK);
     machine->stores[GB_NODE_JOURNAL] = NULL;
+    machine->is_old = false;
 }
 
 /* ---- what the node asks for ---------------------------------------------------------------- */

@@ -30,7 +30,7 @@ struct machine {
     struct world *world;
     uint64_t id;
     uint64_t incarnation;
-    unsigned format;         /* that its greeting names */
+    bool is_old;             /* its next directory is one of release 0.2, without a roster */
     uint32_t election_ms;    /* from the next start; 0: that of the world */
     struct gb_quota resized; /* its capacity from the next start; 0: that of the world */
     struct gb_io *disk;

@@ -22,7 +22,7 @@ static struct gb_sender sender_of(const struct machine *machine)
 {
     uint32_t election_ms =
         machine->node != NULL ? machine->node->options.election_ms : machine->election_ms;
-    return (struct gb_sender){machine->id, machine->incarnation, machine->format, election_ms};
+    return (struct gb_sender){machine->id, machine->incarnation, GB_MESSAGE_FORMAT, election_ms};
 }
 
 bool network_is_connected(const struct machine *from, uint64_t to)
@@ -107,7 +107,7 @@ void network_send(const struct machine *from, uint64_t to, struct goblin_slice h
     struct world *world = from->world;
     const struct machine *target = world_machine(world, to);
     unsigned type = *(const unsigned char *)header.data;
-    if (target == NULL || (type >= GB_MESSAGE_ROSTER && from->format == 1)) {
+    if (target == NULL) {
         return;
     }
     struct link *link = link_of(from, target);

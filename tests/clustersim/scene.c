@@ -52,7 +52,8 @@ void tell(struct scene *scene, struct machine *to, const struct machine *from,
     unsigned char bytes[GB_MESSAGE_HEADER];
     gb_message_encode_header(bytes, &message);
     assert_true(gb_node_receive(
-        to->node, &(struct gb_sender){from->id, from->incarnation, from->format, from->election_ms},
+        to->node,
+        &(struct gb_sender){from->id, from->incarnation, GB_MESSAGE_FORMAT, from->election_ms},
         (struct goblin_slice){bytes, sizeof(bytes)}));
     to->has_events = true;
     step(scene);
@@ -195,7 +196,7 @@ int of_three_cold(void **state)
     return create(state, 3, COLD);
 }
 
-int of_three_in_format_1(void **state)
+int of_three_upgraded(void **state)
 {
     return create(state, 3, OLD_FOUNDERS);
 }

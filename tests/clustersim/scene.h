@@ -58,7 +58,8 @@ int of_two(void **state);
 int of_three(void **state);
 /* No value stays in RAM. */
 int of_three_cold(void **state);
-int of_three_in_format_1(void **state);
+/* The directories are from release 0.2. */
+int of_three_upgraded(void **state);
 /* The journals take as many entries as those of the smallest real node, and keep archives. */
 int of_three_with_long_journals(void **state);
 int of_four(void **state);

@@ -91,8 +91,7 @@ struct world *world_create(const struct clustersim_options *options,
     world->upgrades = options->old_founders;
     for (unsigned i = 0; i < WORLD_MACHINES; i++) {
         bool old = i < voters && options->old_founders;
-        world->machines[i] = (struct machine){
-            .world = world, .rate_percent = 100, .format = old ? 1 : GB_MESSAGE_FORMAT};
+        world->machines[i] = (struct machine){.world = world, .rate_percent = 100, .is_old = old};
         machine_format(&world->machines[i], i < voters ? floor : NULL);
     }
     return world;

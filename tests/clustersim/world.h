@@ -123,7 +123,7 @@ struct world {
     bool cold;         /* no value stays in RAM, so reads meet outages and damage */
     int64_t read_us;   /* that a read of a disk counts for in a node's time slices */
     unsigned mistakes; /* nodes that were wiped or rolled back */
-    bool upgrades;     /* some founders are of format 1 until a restart */
+    bool upgrades;     /* the founders' directories are from release 0.2 */
     struct gb_snapshot birth;
     struct gb_node_options node; /* what all have in common */
     unsigned least_voters;

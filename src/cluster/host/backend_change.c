@@ -52,12 +52,9 @@ struct gb_kv_op gb_backend_op_of(const struct gb_loop *loop, const struct gb_cha
         op.flags = options->flags;
         op.marks = options->marks;
         op.options |= (change->keeps & GB_BACKEND_USE_RESERVE) != 0 ? GB_KV_USE_RESERVE : 0u;
-        /* A leader that reads only format 1 does not know GB_KV_KEEP_TTL, and one before 0.5
-         * ignores GB_KV_KEEP_MARKS. In a cluster, flags and values change only with the version. */
-        if (gb_node_host_cluster_of(loop->backend)->view.leader_format > 1) {
-            op.options |= (change->keeps & GOBLIN_KEEP_EXPIRY) != 0 ? GB_KV_KEEP_TTL : 0u;
-            op.options |= (change->keeps & GOBLIN_KEEP_MARKS) != 0 ? GB_KV_KEEP_MARKS : 0u;
-        }
+        /* In a cluster, flags and values change only with the version. */
+        op.options |= (change->keeps & GOBLIN_KEEP_EXPIRY) != 0 ? GB_KV_KEEP_TTL : 0u;
+        op.options |= (change->keeps & GOBLIN_KEEP_MARKS) != 0 ? GB_KV_KEEP_MARKS : 0u;
     }
     op.key = change->key;
     return op;

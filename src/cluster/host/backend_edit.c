@@ -7,7 +7,7 @@
  *
  * Otherwise the edit runs locally: this node reads the value and stores the new one on the
  * condition that the version is unchanged. That is also the fallback when the leader cannot make
- * the edit, because the value is too long or the leader reads only format 1.
+ * the edit, because the value is too long.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -103,21 +103,15 @@ static unsigned op_count_of(const struct gb_edit_rule *rule)
     return rule->creates ? 2 : 1;
 }
 
-/* Finishes the edit with the leader's response, or falls back to editing locally if the leader does
- * not support the edit or declined it. */
+/* Finishes the edit with the leader's response, or falls back to editing locally if the leader has
+ * declined it. */
 int gb_backend_finish_edit(struct gb_loop *loop, struct gb_edit *edit,
                            const struct gb_kv_response *response)
 {
     bool has_all_results =
         response->status == GOBLIN_OK && response->result_count == op_count_of(edit->rule);
     edit->result = response->status < 0 ? response->status : GB_KV_EUNKNOWN;
-    bool finished;
-    if (has_all_results) {
-        finished = apply_leader_results(loop, edit, response);
-    } else {
-        finished = response->status != -ENOTSUP;
-    }
-    if (finished) {
+    if (!has_all_results || apply_leader_results(loop, edit, response)) {
         return edit->result;
     }
     return edit_locally(loop, edit);

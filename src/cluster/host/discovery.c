@@ -77,7 +77,7 @@ static const char *find_obstacle(const struct discovery *discovery, const struct
         return "it was given another --name";
     }
     if (greeting->phase == GB_PHASE_UNKNOWN) {
-        return "it runs an older release; upgrade it first";
+        return GB_GREETING_TOO_OLD;
     }
     if (greeting->phase == GB_PHASE_JOINING) {
         return "it waits to join a cluster, of which no member answers";
@@ -155,12 +155,11 @@ static enum discovery_choice choose_action(const struct discovery *discovery, ui
     }
     /* No host is known to be a member. Founding needs the agreement of every host. */
     for (const struct host *host = discovery->hosts; *running == 0 && host < end; host++) {
-        /* An unlisted host that does not count as a member runs an older release, whose greeting
-         * has no phase. */
+        /* An unlisted host that does not count as a member runs a release that is too old. */
         if (host->member == NULL) {
             gb_explain_set(why,
-                           "waiting: node %" PRIu64 " of an older release counts this host as a "
-                           "member of its cluster; upgrade it first",
+                           "waiting: node %" PRIu64
+                           " counts this host as a member, but " GB_GREETING_TOO_OLD,
                            host->greeting.sender.id);
             return CHOICE_WAIT;
         }

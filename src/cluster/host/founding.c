@@ -135,9 +135,8 @@ int gb_founding_on_dial_result(struct gb_founding *founding, uint64_t id,
         (peer->reply == GB_FOUNDING_OTHER_CLUSTER && greeting == NULL)) {
         return 0;
     }
-    /* A peer that uses message format 1 sends no roster, so do not wait for one. */
     if (accepted && greeting != NULL) {
-        peer->reply = greeting->sender.format == 1 ? GB_FOUNDING_SAME_CLUSTER : GB_FOUNDING_PENDING;
+        peer->reply = GB_FOUNDING_PENDING;
     } else {
         peer->reply = GB_FOUNDING_UNREACHED;
     }

@@ -33,8 +33,7 @@ static void begin_backup(struct gb_node *node)
         .piece_bytes =
             gb_min(OBJECT_BATCHES * node->options.batch_bytes, node->options.window_bytes / 2),
         .sections = 1};
-    bool began =
-        gb_export_begin(node, &node->backup_export, &walk, gb_apply_boundary(node)->index, true);
+    bool began = gb_export_begin(node, &node->backup_export, &walk, gb_apply_boundary(node)->index);
     GB_ASSERT(began);
     gb_codec_free(&backup->omitted);
     *backup = (struct gb_backup_source){.id = gb_rng_mix(node->next_id++) | 1,

@@ -135,23 +135,9 @@ static const struct gb_contact *latest_contact(const struct gb_node *node, uint6
     return latest;
 }
 
-unsigned gb_contacts_format(const struct gb_node *node, uint64_t id)
+bool gb_contacts_has_met(const struct gb_node *node, uint64_t id)
 {
-    if (id == node->id) {
-        return GB_MESSAGE_FORMAT;
-    }
-    const struct gb_contact *contact = latest_contact(node, id);
-    return contact != NULL ? contact->sender.format : 1;
-}
-
-bool gb_contacts_has_old_member(const struct gb_node *node)
-{
-    for (unsigned i = 0; i < node->members.count; i++) {
-        if (gb_contacts_format(node, node->members.list[i].id) < 6) {
-            return true;
-        }
-    }
-    return false;
+    return latest_contact(node, id) != NULL;
 }
 
 bool gb_contacts_is_excluded(const struct gb_node *node, uint64_t id)
@@ -208,38 +194,26 @@ static void set_state(struct gb_node *node, struct gb_contact *contact, enum gb_
 bool gb_contacts_admit(struct gb_node *node, const struct gb_sender *sender)
 {
     struct gb_contact *contact = find_or_add_contact(node, sender);
-    contact->sender.format = sender->format;
     contact->heard_ms = node->now_ms;
     if (contact->sender.election_ms != sender->election_ms) {
         contact->sender.election_ms = sender->election_ms;
         gb_timeouts_update(node);
     }
     if (is_recreated(node, sender)) {
-        /* Format 1 has no roster message, in which gb_contacts_receive would set the state. */
-        if (sender->format == 1) {
-            set_state(node, contact, GB_CONTACT_RECREATED);
-        }
         return false;
     }
     const struct gb_roster_entry *known = find_entry(&node->roster, sender->id);
     bool is_member = gb_effect_find_member(&node->members, sender->id) != NULL;
     contact->origin = is_member ? GB_CONTACT_PROVEN : contact->origin;
-    /* Record a member's incarnation at the first contact, and that a sender has run format 1. */
-    bool is_first_contact = is_member && (known == NULL || !known->known);
-    if (is_first_contact || (sender->format == 1 && (known == NULL || !known->met_old))) {
+    /* Record a member's incarnation at the first contact. */
+    if (is_member && (known == NULL || !known->known)) {
         struct gb_roster_entry *entry = find_or_add_entry(node, sender->id);
-        if (is_first_contact) {
-            entry->known = true;
-        }
+        entry->known = true;
         entry->incarnation = sender->incarnation;
-        if (sender->format == 1) {
-            entry->met_old = true;
-        }
         save_roster(node);
     }
-    /* A removed id may belong to a second cluster. A sender of format 1 cannot prove its origin. */
-    return contact->origin == GB_CONTACT_PROVEN || sender->format == 1 ||
-           !is_removed(node, sender->id);
+    /* A removed id may belong to a second cluster. */
+    return contact->origin == GB_CONTACT_PROVEN || !is_removed(node, sender->id);
 }
 
 /* ---- sending the roster --------------------------------------------------------------------- */
@@ -331,7 +305,7 @@ void gb_contacts_tick(struct gb_node *node)
     for (unsigned i = 0; i < GB_CONTACTS_MAX; i++) {
         struct gb_contact *contact = &node->contacts.list[i];
         const struct gb_sender *to = &contact->sender;
-        if (to->format < 2 || contact != latest_contact(node, to->id)) {
+        if (to->id == 0 || contact != latest_contact(node, to->id)) {
             continue;
         }
         if (host->is_connected(host->arg, to->id)) {

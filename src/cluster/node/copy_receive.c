@@ -145,9 +145,7 @@ static void request_copy(struct gb_node *node)
     unsigned intact = node->damaged ? 0u : GB_MESSAGE_INTACT;
     const struct gb_message message = {
         .type = GB_MESSAGE_ASK_COPY,
-        .flags = gb_contacts_format(node, copy->source) > 1
-                     ? GB_MESSAGE_LOGGED | GB_MESSAGE_DAMAGE | GB_MESSAGE_RESUME | intact
-                     : GB_MESSAGE_DAMAGE,
+        .flags = GB_MESSAGE_LOGGED | GB_MESSAGE_DAMAGE | GB_MESSAGE_RESUME | intact,
         .id = copy->id,
         .resume_index = copy->reached.index,
         .sections =
@@ -244,12 +242,10 @@ static int store_chunk(struct gb_node *node, const struct gb_message *chunk)
 }
 
 /* Returns whether the chunk belongs to a different walk than the earlier chunks. A delayed request
- * can make the source start another walk under the same id. A source of format 1 sends no walk id,
- * so its start index is compared instead. */
+ * can make the source start another walk under the same id. */
 static bool is_of_another_walk(const struct gb_copy_in *copy, const struct gb_message *chunk)
 {
-    return chunk->chunks > 0 && (chunk->walk_id != copy->walk_id ||
-                                 (chunk->walk_id == 0 && chunk->applied_index != copy->index));
+    return chunk->chunks > 0 && chunk->walk_id != copy->walk_id;
 }
 
 /* A copy cannot resume within the parts of a long value. The earlier point then stays, unless this

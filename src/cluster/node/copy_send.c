@@ -9,10 +9,9 @@
  * Method: Each chunk has the next part of an export (export.c), like a page of a backup. The
  * receiver thus ends up with the data as of the last chunk, and the journal need only reach back
  * one chunk. The leader then offers its snapshot, and normal replication resumes. A receiver that
- * has some sections from an interrupted copy gets the effects since then, and the other sections. A
- * receiver of format 1 gets only the walk, and needs a snapshot from before the walk's start. After
- * a failed read, the copy pauses and resumes at the same place. An object with a damaged value is
- * sent marked as damaged, and the receiver fetches the value from other nodes (ADR 45).
+ * has some sections from an interrupted copy gets the effects since then, and the other sections.
+ * After a failed read, the copy pauses and resumes at the same place. An object with a damaged
+ * value is sent marked as damaged, and the receiver fetches the value from other nodes (ADR 45).
  *
  * Members that need a copy at the same time take turns. A voter interrupts a standby at once, and a
  * standby never interrupts a voter. Among equals, each turn may last twice as long as the one that
@@ -38,8 +37,6 @@
 #define STUCK_ELECTIONS 3
 /* The first turn, in election timeouts. An interrupted receiver needs as long to ask again. */
 #define TURN_ELECTIONS  5
-/* The number of entries by which a receiver of format 1 may lag when its copy ends. */
-#define CAUGHT_UP       16u
 
 /* Returns whether this node may send a copy to the member. Normally it must be ready. But it
  * becomes ready through a commit, which may depend on a voter that needs a copy first. So after a
@@ -64,17 +61,15 @@ static bool can_send_copy(struct gb_node *node, uint64_t to)
  * export has not ended yet. A node that has applied less than the receiver repeats some effects. */
 static bool begin_export(struct gb_node *node, const struct gb_message *request, unsigned *flags)
 {
-    bool with_log = (request->flags & GB_MESSAGE_LOGGED) != 0;
-    bool has_sections = with_log && (request->flags & GB_MESSAGE_RESUME) != 0;
-    uint64_t index = with_log ? gb_apply_boundary(node)->index : node->applied.index;
-    bool resumes = has_sections && request->sections > 0 &&
-                   request->resume_index + 1 >= gb_journal_oldest(&node->journal);
+    uint64_t index = gb_apply_boundary(node)->index;
+    bool resumes =
+        request->sections > 0 && request->resume_index + 1 >= gb_journal_oldest(&node->journal);
     const struct gb_store_walk walk = {.piece_bytes = CHUNK_BATCHES * node->options.batch_bytes,
-                                       .sections = has_sections ? GB_MESSAGE_SECTIONS : 1,
+                                       .sections = GB_MESSAGE_SECTIONS,
                                        .section = resumes ? request->sections : 0};
-    *flags = (with_log ? GB_MESSAGE_LOGGED : 0u) | (resumes ? GB_MESSAGE_RESUME : 0u);
+    *flags = GB_MESSAGE_LOGGED | (resumes ? GB_MESSAGE_RESUME : 0u);
     return gb_export_begin(node, &node->copy_export, &walk,
-                           resumes ? gb_min(index, request->resume_index) : index, with_log);
+                           resumes ? gb_min(index, request->resume_index) : index);
 }
 
 /* Returns whether the request follows an outdated offer: the log has reached the member since. */
@@ -142,7 +137,6 @@ static void begin_copy(struct gb_node *node, uint64_t to, const struct gb_messag
         .id = request->id,
         .walk_id = node->next_id++,
         .flags = flags,
-        .accepts_damage = (request->flags & GB_MESSAGE_DAMAGE) != 0,
         .window = WINDOW_MAX,
         .progress_ms = node->now_ms,
     };
@@ -185,8 +179,7 @@ static bool lacks_snapshot(const struct gb_node *node)
 bool gb_copy_holds_snapshot(const struct gb_node *node)
 {
     const struct gb_copy_out *out = &node->copy_out;
-    return out->to != 0 &&
-           (node->copy_export.with_log ? has_sent_all(node) && lacks_snapshot(node) : true);
+    return out->to != 0 && has_sent_all(node) && lacks_snapshot(node);
 }
 
 uint64_t gb_copy_first_needed(const struct gb_node *node)
@@ -207,8 +200,7 @@ uint64_t gb_copy_first_needed(const struct gb_node *node)
 bool gb_copy_carries_log(struct gb_node *node, uint64_t to)
 {
     const struct gb_copy_out *out = &node->copy_out;
-    return out->to == to && node->copy_export.with_log && !has_sent_all(node) &&
-           gb_read_has_majority(node, to);
+    return out->to == to && !has_sent_all(node) && gb_read_has_majority(node, to);
 }
 
 /* ---- sending ------------------------------------------------------------------------------- */
@@ -223,16 +215,15 @@ static void offer_snapshot(struct gb_node *node)
     }
 }
 
-/* Handles the object that the walk has failed to read. If its value is damaged and the receiver
- * accepts that, adds it as a damaged object and returns GB_MESSAGE_DAMAGE. Otherwise returns an
- * error, and the walk stays at the object. */
+/* Handles the object that the walk has failed to read. If its value is damaged, adds it as a
+ * damaged object and returns GB_MESSAGE_DAMAGE. Otherwise returns an error, and the walk stays at
+ * the object. */
 static int handle_failed_object(struct gb_node *node, int error)
 {
-    struct gb_copy_out *out = &node->copy_out;
     const struct goblin_slice key = gb_store_walk_key(&node->copy_export.walk);
     struct goblin_info info;
     int status = gb_repair_queue_report(&node->view->repairs, key, error);
-    if ((error != GOBLIN_ECORRUPT && status != GOBLIN_ECORRUPT) || !out->accepts_damage ||
+    if ((error != GOBLIN_ECORRUPT && status != GOBLIN_ECORRUPT) ||
         goblin_stat(node->data.store, key, &info) != GOBLIN_OK) {
         return status;
     }
@@ -276,8 +267,7 @@ static bool send_chunk(struct gb_node *node)
          * dropped, so the walk must start again too. */
         const struct gb_store_walk walk = {.piece_bytes = export->walk.piece_bytes,
                                            .sections = export->walk.sections};
-        uint64_t index = export->with_log ? gb_apply_boundary(node)->index : export->index;
-        return gb_export_begin(node, export, &walk, index, export->with_log);
+        return gb_export_begin(node, export, &walk, gb_apply_boundary(node)->index);
     }
     const struct gb_message message = {
         .type = GB_MESSAGE_COPY,
@@ -309,17 +299,11 @@ static const char *check_end(struct gb_node *node)
         out->match = match;
         out->progress_ms = node->now_ms;
     }
-    /* A receiver of format 1 sends no reports, so only its copy keeps the entries for it. */
-    bool caught_up = !gb_node_leads(node) ||
-                     (node->copy_export.with_log ? match >= node->copy_export.index
-                                                 : match + CAUGHT_UP >= node->journal.last);
+    bool caught_up = !gb_node_leads(node) || match >= node->copy_export.index;
     if (delivered && !lacks_snapshot(node) && caught_up) {
         return "is complete";
     }
-    if (!has_sent_all(node) &&
-        (node->copy_export.with_log
-             ? node->copy_export.index + 1 < gb_journal_oldest(&node->journal)
-             : node->copy_export.index < node->journal.head.snapshot.index)) {
+    if (!has_sent_all(node) && node->copy_export.index + 1 < gb_journal_oldest(&node->journal)) {
         return "fell behind the cluster's writes and starts again";
     }
     return gb_copy_has_stalled(node, out->progress_ms) ? "has stalled" : NULL;

@@ -18,8 +18,7 @@ enum gb_export_state {
 struct gb_export {
     enum gb_node_job job;
     enum gb_export_state state;
-    bool with_log; /* the stream includes the log's effects */
-    /* With `with_log`, the last entry included so far. Otherwise the applied index at the start. */
+    /* The last entry whose effects are included so far. */
     uint64_t index;
     size_t offset;        /* the bytes of the next entry's effects that are included too */
     unsigned gentle_jobs; /* so many more jobs make way for writes */
@@ -80,7 +79,6 @@ struct gb_copy_out {
     int64_t progress_ms;
     int64_t offered_ms;
     int64_t paused_until_ms; /* set after a failed read */
-    bool accepts_damage;     /* the receiver can store an object as damaged */
 };
 
 /* The backup that this node serves. A new backup replaces it. */

@@ -268,8 +268,7 @@ static struct gb_evaluation next_evaluation(struct gb_node *node)
 /* Returns whether every member can receive and store an entry with that many bytes of effects. */
 static bool fits_entry(const struct gb_node *node, uint64_t bytes)
 {
-    return bytes <= GB_KV_EFFECTS_MIN ||
-           (bytes <= gb_parts_max_effects(node) && !gb_contacts_has_old_member(node));
+    return bytes <= gb_parts_max_effects(node);
 }
 
 bool gb_evaluate_write(struct gb_node *node, struct gb_call *call)

@@ -41,7 +41,7 @@ void gb_export_end(struct gb_node *node, struct gb_export *export)
 }
 
 bool gb_export_begin(struct gb_node *node, struct gb_export *export,
-                     const struct gb_store_walk *walk, uint64_t index, bool with_log)
+                     const struct gb_store_walk *walk, uint64_t index)
 {
     gb_export_end(node, export);
     if (node->jobs[export->job].running) {
@@ -49,8 +49,7 @@ bool gb_export_begin(struct gb_node *node, struct gb_export *export,
     }
     *export = (struct gb_export){
         .job = export->job,
-        .state = with_log && index < node->applied.index ? GB_EXPORT_READY : GB_EXPORT_IDLE,
-        .with_log = with_log,
+        .state = index < node->applied.index ? GB_EXPORT_READY : GB_EXPORT_IDLE,
         .index = index,
         .walk = *walk,
     };
@@ -86,9 +85,9 @@ static void drop_rewritten_value(struct gb_export *export)
             found = gb_codec_get(&in, 8) == hash;
         }
     }
-    if (found && export->with_log) {
+    if (found) {
         gb_store_walk_skip(walk);
-    } else if (found || export->rewritten.failed) {
+    } else if (export->rewritten.failed) {
         walk->offset = 0;
     }
     gb_codec_reset(&export->rewritten);
@@ -186,14 +185,11 @@ int gb_export_take(struct gb_node *node, struct gb_export *export, size_t log_by
         node->body.failed = true;
     }
     export->objects.len = 0;
-    int rc = 0;
-    if (export->with_log) {
-        rc = add_effects(node, export, log_bytes);
-    }
+    int rc = add_effects(node, export, log_bytes);
     if (node->body.failed) {
         return -ENOMEM;
     }
-    if (export->with_log && export->index < node->applied.index) {
+    if (export->index < node->applied.index) {
         return rc;
     }
     export->state = gb_store_walk_has_ended(&export->walk) ? GB_EXPORT_COMPLETE : GB_EXPORT_IDLE;

@@ -7,7 +7,7 @@
 /* Ends the previous export, and begins one with the walk and the effects after `index`. Returns
  * false, and begins nothing, while a job of the previous export still runs. */
 bool gb_export_begin(struct gb_node *node, struct gb_export *export,
-                     const struct gb_store_walk *walk, uint64_t index, bool with_log);
+                     const struct gb_store_walk *walk, uint64_t index);
 /* Frees the export's memory, now or when its job ends. */
 void gb_export_end(struct gb_node *node, struct gb_export *export);
 

@@ -114,7 +114,6 @@ void gb_node_update_role(struct gb_node *node)
         node->counts.last_leader = node->leader;
     }
     if (node->view->leader != node->leader) {
-        node->view->leader_format = gb_contacts_format(node, node->leader);
         gb_apply_publish_quota(node);
         node->view->leader = node->leader;
         node->view->leads = node->leader == node->id;
@@ -251,7 +250,6 @@ bool gb_node_on_greeting(struct gb_node *node, const struct gb_sender *from)
     bool admitted = gb_contacts_admit(node, from);
     node->contacts.send_at_ms = 0;
     gb_reports_on_greeting(node, from->id);
-    node->view->leader_format = gb_contacts_format(node, node->leader);
     return admitted;
 }
 
@@ -510,7 +508,6 @@ void gb_node_status(const struct gb_node *node, struct gb_kv_status *status)
     status->quota_key_bytes = node->applied.quota.keys * GB_QUOTA_KEY_BYTES;
     status->max_value_bytes = gb_parts_max_value(node);
     status->effects_max_bytes = gb_parts_max_effects(node);
-    status->has_old_member = gb_contacts_has_old_member(node);
     status->copying = node->damaged || node->copy_in.id != 0;
     status->damaged_values = node->view->repairs.damaged;
     status->complete = !status->copying && status->damaged_values == 0 &&

@@ -124,7 +124,7 @@ void gb_propose_tick(struct gb_node *node);
 
 /* Returns the maximum size of a value, whether it is written whole or in parts. */
 uint64_t gb_parts_max_value(const struct gb_node *node);
-/* Returns the bytes that a request may add to an entry, if no member runs an older release. */
+/* Returns the bytes that a request may add to an entry. */
 uint64_t gb_parts_max_effects(const struct gb_node *node);
 /* Handles one call of an upload, at a leader that can evaluate. */
 void gb_parts_call(struct gb_node *node, struct gb_call *call);

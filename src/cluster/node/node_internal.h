@@ -134,10 +134,8 @@ void gb_contacts_receive(struct gb_node *node, const struct gb_sender *sender,
 void gb_contacts_tick(struct gb_node *node);
 /* Records that the entry at `index` has removed the member, and forgets its incarnation. */
 void gb_contacts_record_removal(struct gb_node *node, uint64_t id, uint64_t index);
-/* Returns the latest message format that a node reads, or 1 if it has not been heard from. */
-unsigned gb_contacts_format(const struct gb_node *node, uint64_t id);
-/* Returns whether some member may be unable to receive an entry above GB_KV_EFFECTS_MIN. */
-bool gb_contacts_has_old_member(const struct gb_node *node);
+/* Returns whether another node has been heard from since this node started. */
+bool gb_contacts_has_met(const struct gb_node *node, uint64_t id);
 /* Returns a node's election timeout, or this node's own if that is unknown. */
 uint32_t gb_contacts_election_ms(struct gb_node *node, uint64_t id);
 /* Returns whether another node is known to have lost its votes or entries. */

@@ -15,8 +15,7 @@ bool gb_quota_check(struct gb_node *node, const struct gb_quota *quota)
 }
 
 /* Returns the smallest capacity that the members offer, or zero unless all have recently reported
- * that they are ready. A member of format 1 cannot read a quota entry, and sends no reports, so it
- * keeps the quota from rising. */
+ * that they are ready. */
 static struct gb_quota smallest_offer(const struct gb_node *node)
 {
     struct gb_quota smallest = node->options.offered;

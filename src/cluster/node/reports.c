@@ -94,7 +94,7 @@ static bool is_unreached(const struct gb_kv_reach *reach, uint64_t id)
     return false;
 }
 
-/* A connection is not enough: a member whose format has reports counts as unreached unless it has a
+/* A connection is not enough: a member that has been met counts as unreached unless it has a
  * current report. */
 void gb_node_set_reach(struct gb_node *node, const struct gb_kv_reach *reach)
 {
@@ -102,7 +102,7 @@ void gb_node_set_reach(struct gb_node *node, const struct gb_kv_reach *reach)
     struct gb_kv_reach found = {.misplaced = reach->misplaced};
     for (unsigned i = 0; i < node->members.count; i++) {
         uint64_t id = node->members.list[i].id;
-        if (id != node->id && (is_unreached(reach, id) || (gb_contacts_format(node, id) > 1 &&
+        if (id != node->id && (is_unreached(reach, id) || (gb_contacts_has_met(node, id) &&
                                                            gb_reports_current(node, id) == NULL))) {
             found.unreached[found.unreached_count++] = (uint32_t)id;
         }
@@ -152,10 +152,10 @@ void gb_reports_tick(struct gb_node *node)
                                  .hint = node->options.offered.bytes};
     for (unsigned i = 0; i < node->members.count; i++) {
         uint64_t id = node->members.list[i].id;
-        unsigned format = gb_contacts_format(node, id);
         gb_codec_reset(&node->body);
-        gb_message_put_reach(&node->body, &reports->own_reach, format);
-        if (id != node->id && format > 1 && is_connected(node, id) && !node->body.failed) {
+        gb_message_put_reach(&node->body, &reports->own_reach);
+        if (id != node->id && gb_contacts_has_met(node, id) && is_connected(node, id) &&
+            !node->body.failed) {
             message.body = gb_codec_slice(&node->body);
             gb_node_send(node, id, &message);
         }
@@ -202,12 +202,11 @@ static enum gb_kv_health peer_health(const struct gb_node *node, const struct gb
         bool ready = report->ready && !behind && (!leads || status->member_ready[i]);
         return ready ? GB_KV_HEALTH_GOOD : GB_KV_HEALTH_NOT_READY;
     }
-    /* There is no current report. A member of format 1 sends none, so only a leader knows its
-     * state. */
+    /* There is no current report. A follower cannot judge a member that it has not met. */
     if (status->member_ready[i] || id == status->leader) {
         return GB_KV_HEALTH_GOOD;
     }
-    if (gb_contacts_format(node, id) > 1) {
+    if (gb_contacts_has_met(node, id)) {
         return GB_KV_HEALTH_UNREACHABLE;
     }
     return leads ? GB_KV_HEALTH_NOT_READY : GB_KV_HEALTH_UNKNOWN;

@@ -272,7 +272,7 @@ static void forward_call(struct gb_node *node, struct gb_call *call)
 }
 
 /* Forwards the calls of a queue to the leader, as far as possible. Refuses those that must not be
- * forwarded, and those that the leader's message format cannot express. */
+ * forwarded. */
 static void forward_queue(struct gb_node *node, struct gb_calls *calls)
 {
     const struct gb_node_host *host = &node->options.host;
@@ -282,8 +282,6 @@ static void forward_queue(struct gb_node *node, struct gb_calls *calls)
     for (struct gb_call *call = NULL; (call = gb_route_pop(&all)) != NULL;) {
         if (call->from != 0 || (call->leader_only && has_leader)) {
             gb_route_respond_status(node, call, GB_KV_ENOTLEADER);
-        } else if (has_leader && call->format > node->view->leader_format) {
-            gb_route_respond_status(node, call, -ENOTSUP);
         } else if (has_leader && node->now_ms >= call->not_before_ms &&
                    host->can_send(host->arg, node->leader)) {
             forward_call(node, call);
@@ -318,12 +316,12 @@ static bool can_evaluate(struct gb_node *node, const struct gb_call *call)
 }
 
 /* A forwarded write is valid only in the term in which it was sent. After that its sender may have
- * given it up, and its client may have written again. Before format 4, the term is 0. Its sender
+ * given it up, and its client may have written again. Its sender
  * also retries it if the link could not take a long response. */
 static void evaluate_write(struct gb_node *node, struct gb_call *call)
 {
     const struct gb_node_host *host = &node->options.host;
-    bool is_outdated = call->term != 0 && call->term != node->leading.term;
+    bool is_outdated = call->term != node->leading.term;
     if (call->from != 0 && (is_outdated || host->is_backlogged(host->arg, call->from))) {
         gb_route_respond_status(node, call, GB_KV_ENOTLEADER);
     } else {

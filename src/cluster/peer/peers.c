@@ -342,16 +342,15 @@ static const char *check_greeting(const struct gb_peers *peers,
     if (greeting->cluster_id != peers->options.cluster_id) {
         return "it belongs to another cluster";
     }
+    if (greeting->sender.format < GB_MESSAGE_FORMAT) {
+        return GB_GREETING_TOO_OLD;
+    }
     if (id == 0 || id == peers->options.id ||
         (connection->origin != ORIGIN_ACCEPTED && id != connection->id)) {
         return "it has another id than expected";
     }
     if (greeting->lease_reads != settings->lease_reads) {
         return "--leader-reads must be the same on all nodes";
-    }
-    if (greeting->lease_reads && greeting->sender.format < 4 &&
-        greeting->sender.election_ms != settings->election_ms) {
-        return "with leases, its release needs the same --election-timeout; upgrade it first";
     }
     return NULL;
 }

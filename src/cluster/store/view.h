@@ -29,7 +29,6 @@ struct gb_view {
     _Atomic int64_t lease_until_ms;
     _Atomic uint64_t leader;
     _Atomic bool leads;
-    _Atomic unsigned leader_format; /* the latest message format that the leader reads */
     _Atomic uint64_t route_version;
     struct {
         _Atomic int64_t keys_left; /* these three as of `applied` */

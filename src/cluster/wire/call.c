@@ -54,18 +54,6 @@ static void encode_op(struct gb_outbuf *out, const struct gb_kv_op *op)
     gb_codec_put_sized(out, op->value);
 }
 
-/* Returns the message format that a leader needs for the operation; 0: any. */
-static unsigned format_of(const struct gb_kv_op *op)
-{
-    if ((op->options & GB_KV_USE_RESERVE) != 0 || op->ttl_ms > (int64_t)GB_KV_TTL_MS_MAX) {
-        return 5;
-    }
-    if ((op->options & GB_KV_NEXT_WRITE) != 0) {
-        return 4;
-    }
-    return op->kind > GB_KV_TRANSFER ? 2 : 0;
-}
-
 static void decode_op(struct gb_inbuf *in, struct gb_kv_op *op)
 {
     op->kind = (enum gb_kv_op_kind)gb_codec_get_bounded(in, 1, GB_KV_PREPEND);
@@ -134,11 +122,9 @@ static void encode_fragment(struct gb_call *call, const struct gb_kv_request *re
         gb_codec_put(out, condition->number, 8);
         gb_codec_put_sized(out, condition->key);
         gb_codec_put_sized(out, condition->meta);
-        call->format = condition->kind == GB_KV_IF_UNCHANGED ? 5 : call->format;
     }
     for (size_t i = 0; i < request->op_count; i++) {
         encode_op(out, &request->ops[i]);
-        call->format = (unsigned)gb_max(call->format, format_of(&request->ops[i]));
     }
 }
 
@@ -282,7 +268,6 @@ int gb_call_init_admin(struct gb_call *call, const struct gb_kv_admin *admin)
     const struct gb_kv_members added = {.count = gb_kv_admin_has_addresses(admin->kind),
                                         .list = {admin->member}};
     call->kind = GB_CALL_ADMIN;
-    call->format = admin->kind == GB_KV_ADMIN_READDRESS ? 2 : 0;
     call->timeout_ms = TIMEOUT_MS_MAX;
     gb_codec_put(out, call->kind, 1);
     gb_codec_put(out, admin->kind, 1);

@@ -42,7 +42,6 @@ struct gb_call {
     uint64_t known_version;
     uint32_t timeout_ms;
     int64_t ttl_start_ms;
-    unsigned format;           /* the message format that the leader must support; 0: any */
     struct gb_outbuf request;  /* empty for a fence */
     struct gb_outbuf response; /* decode with gb_call_decode_response */
 

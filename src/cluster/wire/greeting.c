@@ -35,8 +35,8 @@ bool gb_greeting_decode(struct gb_greeting *greeting, struct goblin_slice bytes)
     greeting->sender.election_ms = (uint32_t)gb_codec_get(&in, 4);
     greeting->cluster_id = gb_codec_get(&in, 8);
     greeting->sender.id = gb_codec_get_bounded(&in, 8, INT32_MAX);
-    greeting->sender.incarnation = format >= 2 ? gb_codec_get(&in, 8) : 0;
-    if (format >= 3) {
+    if (format >= GB_MESSAGE_FORMAT) {
+        greeting->sender.incarnation = gb_codec_get(&in, 8);
         greeting->phase = (enum gb_phase)gb_codec_get_bounded(&in, 1, GB_PHASE_MEMBER);
         greeting->name_hash = gb_codec_get(&in, 8);
         greeting->proposed_id = gb_codec_get(&in, 8);

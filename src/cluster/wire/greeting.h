@@ -10,9 +10,14 @@
 
 #define GB_GREETING_BYTES_MAX 256u
 
+/* Why a peer whose format is below GB_MESSAGE_FORMAT is refused, and the remedy. */
+#define GB_GREETING_TOO_OLD                                                                        \
+    "it runs a release before 0.7; upgrade the cluster to 0.7 first, or stop all nodes for the "   \
+    "upgrade"
+
 /* How far the sender is on its way to membership (ADR 48). */
 enum gb_phase {
-    GB_PHASE_UNKNOWN,  /* the sender's format is below 3, which has no phase */
+    GB_PHASE_UNKNOWN,  /* the sender's format is too old */
     GB_PHASE_BLANK,    /* a host that has not created its node yet; its cluster id is 0 */
     GB_PHASE_FOUNDING, /* a founding member that has never followed a leader */
     GB_PHASE_JOINING,  /* a node that waits to be added */
@@ -24,7 +29,7 @@ struct gb_greeting {
     bool lease_reads;
     uint64_t cluster_id;
 
-    /* The remaining fields exist from format 3 on. */
+    /* These and the incarnation are 0 if the sender's format is too old. */
     enum gb_phase phase;
     uint64_t name_hash;   /* hash of the cluster's name; 0: unknown */
     uint64_t proposed_id; /* the id of the cluster that a blank host would found */

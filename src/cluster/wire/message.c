@@ -63,13 +63,9 @@ bool gb_roster_next_entry(struct gb_inbuf *in, struct gb_roster_entry *entry)
     return !in->failed;
 }
 
-void gb_message_put_reach(struct gb_outbuf *out, const struct gb_message_reach *reach,
-                          unsigned format)
+void gb_message_put_reach(struct gb_outbuf *out, const struct gb_message_reach *reach)
 {
     GB_DEV_ASSERT(reach->found.unreached_count <= GB_KV_MEMBERS_MAX);
-    if (format < 3) {
-        return;
-    }
     gb_codec_put(out, reach->members_index, 8);
     gb_codec_put(out, reach->found.misplaced, 1);
     gb_codec_put(out, reach->found.unreached_count, 1);
@@ -77,18 +73,13 @@ void gb_message_put_reach(struct gb_outbuf *out, const struct gb_message_reach *
         gb_codec_put(out, reach->found.unreached[i], 4);
     }
     gb_codec_put(out, reach->election_ms, 4);
-    if (format >= 5) {
-        gb_codec_put_raw(out, (struct goblin_slice){reach->redis, strlen(reach->redis)});
-    }
+    gb_codec_put_raw(out, (struct goblin_slice){reach->redis, strlen(reach->redis)});
 }
 
 void gb_message_get_reach(struct gb_inbuf *in, struct gb_message_reach *reach)
 {
     struct gb_kv_reach *found = &reach->found;
     *reach = (struct gb_message_reach){.members_index = 0};
-    if (in->left == 0) {
-        return;
-    }
     reach->members_index = gb_codec_get_bounded(in, 8, INT64_MAX);
     found->misplaced =
         (unsigned)gb_codec_get_bounded(in, 1, GB_KV_MISPLACED_PEER | GB_KV_MISPLACED_GRPC);

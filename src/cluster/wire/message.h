@@ -34,22 +34,17 @@
  *
  * A ROSTER from the leader has a term and the first two numbers. A ROSTER to a node that is not a
  * member has the sender's applied index, and the term of that entry.
- *
- * Format 1 has no ROSTER, no REPORT and no LOGGED flag. It sends 0 for the times of CONFIRM, the
- * cluster time of CONFIRMED and the term of COPY. Before format 3, a REPORT has no body, and
- * before format 5 no Redis address.
  */
 #ifndef GB_CLUSTER_MESSAGE_H
 #define GB_CLUSTER_MESSAGE_H
 
 #include "cluster/wire/effect.h"
 
-/* The largest message: one entry with a request's effects, after a batch of other requests. Before
- * format 6, it was 10 MiB. */
+/* The largest message: one entry with a request's effects, after a batch of other requests. */
 #define GB_MESSAGE_BYTES_MAX (GB_KV_EFFECTS_MAX + (1u << 20))
 
-/* A node reads the message formats from 1 to this one, and announces this number in its greeting.
- * It sends a message of a format above 1 only to a peer that reads that format. */
+/* The message format of releases 0.7 and later. A node announces it in its greeting, and refuses a
+ * peer that announces an earlier one. */
 #define GB_MESSAGE_FORMAT 6u
 
 #define GB_MESSAGE_SECTIONS 16u /* of a copy that can be resumed (store/store_walk.h) */
@@ -178,10 +173,9 @@ struct gb_message_reach {
     char redis[GB_KV_ADDRESS_MAX]; /* as in struct gb_kv_member_status */
 };
 
-/* Encodes as much as a peer of that format reads. */
-void gb_message_put_reach(struct gb_outbuf *out, const struct gb_message_reach *reach,
-                          unsigned format);
-/* Decodes the body of a REPORT. An empty body yields all zeros. */
+/* Encodes the body of a REPORT. */
+void gb_message_put_reach(struct gb_outbuf *out, const struct gb_message_reach *reach);
+/* Decodes the body of a REPORT. */
 void gb_message_get_reach(struct gb_inbuf *in, struct gb_message_reach *reach);
 
 /* One log entry, as in the body of an APPEND. */

@@ -283,9 +283,8 @@ struct gb_kv_status {
     enum gb_kv_role role;
     bool ready;
     struct gb_kv_wait wait;
-    /* What one request may add to an entry. Above GB_KV_EFFECTS_MIN, no member may be old. */
+    /* What one request may add to an entry. */
     uint64_t effects_max_bytes;
-    bool has_old_member;    /* or one whose release is unknown, because it has not been reached */
     uint64_t route_version; /* at least 1; rises with every membership change */
     struct gb_kv_members members;
     uint64_t match_index[GB_KV_MEMBERS_MAX]; /* leader only: Raft's matchIndex */

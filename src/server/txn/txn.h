@@ -26,7 +26,6 @@
 #define GB_TXN_ETOOLARGE (-E2BIG)     /* it needs more memory than a transaction may have */
 #define GB_TXN_ETIME     (-ETIMEDOUT) /* see gb_txn_begin_limit */
 #define GB_TXN_EREQUEST  (-EOVERFLOW) /* its writes exceed one entry of a cluster's log */
-#define GB_TXN_EUPGRADE  (-EPROTO)    /* they exceed one that an earlier release accepts */
 #define GB_TXN_ECLEAR    (-ENOTSUP)   /* see gb_txn_write_through */
 
 /* Bytes that need not be in RAM. */

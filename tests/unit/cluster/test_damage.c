@@ -179,21 +179,6 @@ static void copy__gets_from_a_third_node_what_the_leader_cannot_read(void **stat
     expect_read(scene, begin_get(scene, scene->leader), OLD);
 }
 
-/* Such a node would take the sizes for the value. */
-static void copy__sends_no_damaged_object_to_an_earlier_release(void **state)
-{
-    struct scene *scene = *state;
-    const struct gb_copy_out *out = &scene->leader->node->copy_out;
-    const struct gb_export *export = &scene->leader->node->copy_export;
-    damage_everywhere(scene);
-    tell(scene, scene->leader, scene->follower,
-         (struct gb_message){.type = GB_MESSAGE_ASK_COPY, .flags = GB_MESSAGE_LOGGED, .id = 1});
-    pass_time(scene, WORLD_ELECTION_MS);
-    assert_true(out->to == scene->follower->id && export->state != GB_EXPORT_COMPLETE);
-    put_everywhere(scene, KEY, NEW);
-    assert_int_equal(export->state, GB_EXPORT_COMPLETE);
-}
-
 /* Leaves the leader and a standby as the only members whose logs are current. The leader then
  * loses a key. Returns the standby. */
 static struct machine *damage_the_only_current_voter(struct scene *scene)
@@ -332,7 +317,6 @@ int main(void)
         TEST(lost_value__fails_alone_until_it_is_put_again, of_three_cold),
         TEST(lost_value__stays_damaged_in_a_copy, of_three_cold),
         TEST(copy__gets_from_a_third_node_what_the_leader_cannot_read, of_three_cold),
-        TEST(copy__sends_no_damaged_object_to_an_earlier_release, of_three_cold),
         TEST(damaged_leader__takes_a_copy_from_a_standby, of_four),
         TEST(damaged_leader__takes_a_copy_from_a_standby_that_is_not_ready, of_four),
         TEST(damaged_leader__waits_for_a_source_as_long_as_a_follower_does, of_four),

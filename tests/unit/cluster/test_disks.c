@@ -221,7 +221,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(last_entry__is_missed_once_the_node_has_been_idle, of_three),
         TEST(data_ahead_of_the_journal__elects_no_node_that_lacks_it, of_three),
-        TEST(data_ahead_of_the_journal__elects_no_node_that_lacks_it, of_three_in_format_1),
+        TEST(data_ahead_of_the_journal__elects_no_node_that_lacks_it, of_three_upgraded),
         TEST(data_ahead_of_the_journal__elects_no_node_that_has_only_some_of_it, of_three),
         TEST(data_ahead_of_the_journal__elects_a_node_that_has_it, of_three),
         TEST(removal__is_refused_just_after_another_voter_has_died, of_three),

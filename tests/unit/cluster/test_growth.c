@@ -66,16 +66,6 @@ static void quota__waits_for_a_member_whose_reports_are_lost(void **state)
     expect_quota(scene, larger);
 }
 
-static void quota__stays_while_members_read_only_format_1(void **state)
-{
-    struct scene *scene = *state;
-    resize(scene, scene->leader, larger);
-    resize(scene, scene->follower, larger);
-    resize(scene, scene->other, larger);
-    expect_quota(scene, first);
-    assert_int_equal(scene->sent[scene->leader->id][GB_MESSAGE_REPORT], 0);
-}
-
 /* The last resize ends, and one machine loses power at each moment of the rise in turn. */
 static void quota__rises_whenever_the_power_fails(void **state)
 {
@@ -103,30 +93,12 @@ static void quota__rises_whenever_the_power_fails(void **state)
     }
 }
 
-/* An entry above 9 MiB would break the link to a member of release 0.6, whose format is 5. */
-static void long_entries__wait_until_no_member_is_of_format_5(void **state)
-{
-    struct scene *scene = *state;
-    struct gb_kv_status status;
-    for (unsigned format = 5; format <= GB_MESSAGE_FORMAT; format++) {
-        scene->other->format = format;
-        restart(scene->other);
-        pass_time(scene, SETTLE_MS);
-        expect_read(scene, begin_get(scene, scene->other), OLD);
-        gb_node_status(scene->leader->node, &status);
-        assert_int_equal(status.has_old_member, format == 5);
-        assert_int_equal(status.effects_max_bytes, GB_KV_EFFECTS_MIN);
-    }
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         TEST(quota__rises_to_the_smallest_member_and_survives_power_cuts, of_three),
         TEST(quota__does_not_count_on_what_a_member_offered_before_it_shrank, of_three),
         TEST(quota__waits_for_a_member_whose_reports_are_lost, of_three),
-        TEST(quota__stays_while_members_read_only_format_1, of_three_in_format_1),
-        TEST(long_entries__wait_until_no_member_is_of_format_5, of_three),
         TEST(quota__rises_whenever_the_power_fails, of_three),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

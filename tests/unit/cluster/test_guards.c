@@ -37,7 +37,7 @@ static void tell(struct world *world, const struct gb_message *message)
     gb_message_encode_header(gb_codec_extend(&out, GB_MESSAGE_HEADER), message);
     gb_codec_put_raw(&out, message->body);
     assert_true(gb_node_receive(world->machines[0].node,
-                                &(struct gb_sender){.id = LEADER, .format = 1},
+                                &(struct gb_sender){.id = LEADER, .format = GB_MESSAGE_FORMAT},
                                 gb_codec_slice(&out)));
     gb_codec_free(&out);
     pass_time(world, 10);

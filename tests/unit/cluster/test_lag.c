@@ -264,9 +264,9 @@ static void leader__stays_while_long_messages_of_its_followers_arrive(void **sta
         for (unsigned i = 0; i < 2; i++) {
             const struct machine *from = followers[i];
             scene->lost[from->id][scene->leader->id] = ALL;
-            gb_node_receive_partial(
-                scene->leader->node,
-                &(struct gb_sender){from->id, from->incarnation, from->format, from->election_ms});
+            gb_node_receive_partial(scene->leader->node,
+                                    &(struct gb_sender){from->id, from->incarnation,
+                                                        GB_MESSAGE_FORMAT, from->election_ms});
         }
         step(scene);
         assert_int_equal(scene->leader->node->leading.term, term);

@@ -118,7 +118,7 @@ static void rolled_back_node__stays_out_and_shows_as_lagging(void **state)
 
 /* ---- upgrades ------------------------------------------------------------------------------ */
 
-/* A node of format 1 has kept no roster. */
+/* A node of release 0.2 has kept no roster. */
 static void upgrade(struct machine *machine)
 {
     struct goblin *journal = machine->stores[GB_NODE_JOURNAL];
@@ -126,7 +126,6 @@ static void upgrade(struct machine *machine)
     assert_int_equal(goblin_delete(journal, GOBLIN_LITERAL("roster1"), NULL), GOBLIN_OK);
     assert_int_equal(goblin_sync(journal), GOBLIN_OK);
     machine_crash(machine, false);
-    machine->format = GB_MESSAGE_FORMAT;
 }
 
 static void upgraded_node__knows_a_wiped_member_at_once(void **state)
@@ -148,21 +147,20 @@ static void upgraded_node__accepts_a_member_that_joined_before(void **state)
     machine_start(joiner);
     add(scene, joiner);
     expect_read(scene, begin_get(scene, joiner), OLD);
+    /* The joiner has the roster of a release that ran beside members of 0.2. */
+    struct gb_roster *roster = &joiner->node->roster;
+    roster->list[0] = (struct gb_roster_entry){
+        .id = joiner->id, .known = true, .incarnation = joiner->incarnation};
+    for (roster->count = 1; roster->count <= 3; roster->count++) {
+        roster->list[roster->count] =
+            (struct gb_roster_entry){.id = roster->count, .known = true, .met_old = true};
+    }
     for (unsigned i = 0; i < 3; i++) {
         upgrade(&scene->world->machines[i]);
         machine_start(&scene->world->machines[i]);
         pass_time(scene, 5 * WORLD_ELECTION_MS);
     }
     (void)expect_ok(scene, begin_put(scene, joiner, NEW));
-}
-
-static void edit__is_not_sent_to_a_leader_of_format_1(void **state)
-{
-    struct scene *scene = *state;
-    const struct gb_kv_op op = {.kind = GB_KV_APPEND, .key = KEY, .value = NEW, .flags = 64};
-    const struct gb_kv_request request = {.ops = &op, .op_count = 1};
-    assert_int_equal(await(scene, begin(scene, scene->follower, request)).status, -ENOTSUP);
-    assert_int_equal(scene->sent[scene->leader->id][GB_MESSAGE_ROSTER], 0);
 }
 
 static void versions__of_a_later_restore_are_higher(void **state)
@@ -190,9 +188,8 @@ int main(void)
         TEST(removed_id__may_be_added_again, of_three),
         TEST(new_member__is_not_promoted_before_it_has_synced_its_addition, of_three),
         TEST(rolled_back_node__stays_out_and_shows_as_lagging, of_three),
-        TEST(upgraded_node__knows_a_wiped_member_at_once, of_three_in_format_1),
-        TEST(upgraded_node__accepts_a_member_that_joined_before, of_three_in_format_1),
-        TEST(edit__is_not_sent_to_a_leader_of_format_1, of_three_in_format_1),
+        TEST(upgraded_node__knows_a_wiped_member_at_once, of_three_upgraded),
+        TEST(upgraded_node__accepts_a_member_that_joined_before, of_three_upgraded),
         cmocka_unit_test(versions__of_a_later_restore_are_higher),
     };
     return cmocka_run_group_tests_name("mistakes", tests, NULL, NULL);

@@ -87,16 +87,6 @@ static void long_message__that_arrives_slowly_causes_no_election(void **state)
     assert_int_equal(scene->leader->node->leading.term, term);
 }
 
-static void copy__in_format_1_holds_no_write_back(void **state)
-{
-    struct scene *scene = *state;
-    scene->leader->format = 1;
-    assert_true(write_beside_copy(scene, 1000) >= 1000);
-    link_to(scene, scene->follower)->bytes_per_ms = 0;
-    pass_time(scene, 15 * WORLD_ELECTION_MS);
-    expect_read(scene, begin_get(scene, scene->follower), OLD);
-}
-
 static void copy__takes_no_chunk_of_another_walk(void **state)
 {
     struct scene *scene = *state;
@@ -363,7 +353,6 @@ int main(void)
         TEST(copy__of_many_journals_finishes_beside_writes, of_three),
         TEST(copy__is_not_repeated_while_its_receiver_catches_up, of_three),
         TEST(long_message__that_arrives_slowly_causes_no_election, of_three),
-        TEST(copy__in_format_1_holds_no_write_back, of_three),
         TEST(copy__takes_no_chunk_of_another_walk, of_three),
         TEST(backlog__crosses_a_slow_link_once, of_three),
         TEST(long_value__is_stored_among_other_writers, of_three),

@@ -1,4 +1,4 @@
-/* Range reads on a node that has given up its ordered keys, and under a leader of format 1. */
+/* Range reads on a node that has given up its ordered keys. */
 #include "clustersim/scene.h"
 #include "engine/core/catalog/ordered.h"
 
@@ -31,18 +31,10 @@ static void range__fails_whole_without_ordered_keys_while_writes_go_on(void **st
     expect_range(scene, scene->follower, NEW);
 }
 
-static void range__needs_no_message_of_format_2(void **state)
-{
-    struct scene *scene = *state;
-    (void)expect_ok(scene, begin_put(scene, scene->leader, NEW));
-    expect_range(scene, scene->follower, NEW);
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         TEST(range__fails_whole_without_ordered_keys_while_writes_go_on, of_three),
-        TEST(range__needs_no_message_of_format_2, of_three_in_format_1),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -26,11 +26,6 @@ static void batch__has_a_version_for_each_write_and_ends_at_a_declined_edit(void
     expect_read(scene, begin_get(scene, scene->other), NEW);
 }
 
-static void batch__is_not_sent_to_an_earlier_release(void **state)
-{
-    assert_int_equal(write_batch(*state).status, -ENOTSUP);
-}
-
 static void forwarded_write__takes_no_effect_in_a_later_term(void **state)
 {
     struct scene *scene = *state;
@@ -77,7 +72,6 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         TEST(batch__has_a_version_for_each_write_and_ends_at_a_declined_edit, of_three),
-        TEST(batch__is_not_sent_to_an_earlier_release, of_three_in_format_1),
         TEST(forwarded_write__takes_no_effect_in_a_later_term, of_three),
         TEST(forwarded_write__waits_while_its_response_could_not_be_sent, of_three),
         TEST(short_forwarded_write__passes_when_long_ones_fill_the_window, of_three),

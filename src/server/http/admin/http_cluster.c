@@ -311,10 +311,6 @@ static enum gb_http_outcome respond_to_action(struct gb_http_conn *conn)
     if (call->result == GOBLIN_OK) {
         return gb_http_respond(conn, 204, gb_http_response_empty(conn));
     }
-    if (call->result == -ENOTSUP) {
-        return gb_http_respond_text(conn, 409,
-                                    "the leader runs an older release: upgrade it first");
-    }
     bool transient = gb_backend_is_unavailable(call->result) || call->result == -ENOMEM;
     const char *why = call->text != NULL
                           ? call->text

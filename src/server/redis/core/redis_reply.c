@@ -75,9 +75,6 @@ const char *gb_reply_explain(int error)
     case GB_TXN_EREQUEST:
         return "ERR a transaction on a cluster writes at most 9 to 16 MiB, depending on the nodes' "
                "size, and one value above 8 MiB; split it";
-    case GB_TXN_EUPGRADE:
-        return "ERR a transaction of more than 9 MiB needs release 0.7 on all nodes, and one is "
-               "older or has not been reached; upgrade it, or split the transaction";
     case GB_TXN_ECLEAR:
         return "ERR a cluster cannot flush keys within MULTI or a script";
     case GB_KV_EUNAVAILABLE:

@@ -155,8 +155,7 @@ static uint64_t bytes_in_entry(const struct gb_commit_group *group, const struct
     return key->value.len > GB_KV_BYTES_MAX ? PART_EFFECT_BYTES + key->value.len : key->value.len;
 }
 
-/* Fails the attempt unless one entry of the log can make all its writes visible. The limit is lower
- * while a member of the cluster runs an earlier release. */
+/* Fails the attempt unless one entry of the log can make all its writes visible. */
 static bool check_entry(const struct gb_commit_group *group, struct gb_txn *txn)
 {
     struct gb_kv_status status;
@@ -173,9 +172,6 @@ static bool check_entry(const struct gb_commit_group *group, struct gb_txn *txn)
             bytes_in_entry(group, key) > PART_EFFECT_BYTES + GB_KV_INLINE_MAX) {
             return gb_txn_fail(txn, GB_TXN_EREQUEST);
         }
-    }
-    if (total > GB_KV_EFFECTS_MIN && status.has_old_member) {
-        return gb_txn_fail(txn, GB_TXN_EUPGRADE);
     }
     return true;
 }

@@ -2,11 +2,13 @@
 
 It has mount and network namespaces of its own, if it can make them.
 """
+import ctypes
 import os
 import shutil
 import signal
 import socket
 import ssl
+import struct
 import subprocess
 import time
 
@@ -57,6 +59,41 @@ def test_causes_are_logged():
     expect(metric(first, 'goblin_cluster_peer_certificate_expiry_seconds'), 0)
     expect(metric(first, 'goblin_server_certificate_expiry_seconds'), 0)
     finish([first, late, foreign])
+
+
+def send_frame(connection, body):
+    xxh3 = ctypes.CDLL('libxxhash.so.0').XXH3_64bits
+    xxh3.argtypes, xxh3.restype = (ctypes.c_char_p, ctypes.c_size_t), ctypes.c_uint64
+    connection.sendall(struct.pack('<IQ', len(body), xxh3(body, len(body))) + body)
+
+
+def greet_in_format(connection, version, node_id):
+    """Answers a node's greeting as a member of its cluster, and returns what the node sends next."""
+    connection.settimeout(60)
+    with connection.makefile('rb') as stream:
+        length, _ = struct.unpack('<IQ', stream.read(12))
+        theirs = stream.read(length)
+        greeting = theirs[:8] + bytes([version]) + theirs[9:22] + struct.pack('<Q', node_id)
+        send_frame(connection, greeting if version == 1 else greeting + theirs[30:])
+        return stream.read(1)
+
+
+def test_releases_before_0_7_are_refused():
+    remedy = 'it runs a release before 0.7; upgrade the cluster to 0.7 first, or stop all nodes for the upgrade'
+    for version in (5, 1):
+        new, old = nodes = create(f'format-{version}', 2)
+        new.init(*members_of(nodes))
+        with socket.create_server(('127.0.0.1', old.ports['peer-listen'])) as listener:
+            listener.settimeout(60)
+            new.start()
+            with listener.accept()[0] as dialled:
+                expect(greet_in_format(dialled, version, old.id), b'')
+        await_line(new, unreachable(old) + remedy)
+        with socket.create_connection(('127.0.0.1', new.ports['peer-listen'])) as incoming:
+            expect(greet_in_format(incoming, version, old.id), b'')
+        await_line(new, 'no connection with .*: ' + remedy)
+        until('its status', new.status)
+        finish([new])
 
 
 def openssl(*words):

@@ -19,7 +19,7 @@ import time
 
 from clocks import preloading, script_clock
 from nodes import STEADY, Node, Program, free_ports, make_leader, settle, start_steady, until
-from resp import MIB, Client, expect, expect_error, in_parallel, new_site
+from resp import MIB, Client, expect, in_parallel, new_site
 from testbed import GOBLIN, WORK
 
 program, work, wrong_clock = Program(GOBLIN), WORK, os.environ['GOBLIN_WRONG_CLOCK']
@@ -84,14 +84,13 @@ def test_transactions_are_bounded_by_bytes():
     program.run('restore', backup, f'{work}/restored')
     assert len(program.run('ls', f'{work}/restored').split()) in (len(values), len(values) + 5)
     expect(connect(absent)('STRLEN', 'e'), 3 * MIB)
-    # A new leader cannot know the release of a member that it has never reached.
+    # The limit is the same under a new leader that has never reached one of the members.
     absent.end(signal.SIGTERM)
     follower.end(signal.SIGTERM)
     follower.start('--election-timeout', STEADY)
     make_leader([leader, follower], follower)
     client = connect(follower)
-    expect_error(client('MSET', *(word for key in 'abcde' for word in (key, bytes(3 * MIB)))),
-                 'ERR a transaction of more than 9 MiB needs release 0.7')
+    expect(client('MSET', *(word for key in 'abcde' for word in (key, bytes(3 * MIB)))), 'OK')
     expect(client('MSET', *(word for key in 'abc' for word in (key, bytes(3 * MIB)))), 'OK')
     for node in follower, leader:
         node.end(signal.SIGTERM)
