@@ -185,9 +185,10 @@ enum gb_exit gb_connect_print_error(const struct goblin_client *client, const ch
     if (status == -EACCES) {
         remedy = "; check --token-file and the token's role";
     } else if (status == GOBLIN_CLIENT_EUNAVAILABLE) {
-        remedy = "; check goblin cluster status, and that the nodes have --grpc-tokens or --open "
-                 "grpc; see "
-                 "--grpc-tls and --ca-file; behind a forwarded port, give --grpc and --balanced";
+        remedy =
+            "; check goblin cluster status; see --grpc-tls and --ca-file; behind a forwarded port, "
+            "give --grpc and --balanced; other hosts need goblin serve --grpc-tokens FILE or "
+            "--open grpc";
     }
     /* A watch that cannot connect leaves no text. */
     const char *cause = goblin_client_last_error(client);
