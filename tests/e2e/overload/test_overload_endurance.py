@@ -285,7 +285,8 @@ class DefaultServer(Deployment):
     def start(self, *options):
         d = self.directory
         listeners = (word for kind in ("http", "memcache", "redis", "admin") for word in (f"--{kind}", ANY_PORT))
-        self.process = Server.serve(d, "--store", d + "/store", *listeners, "--log-file", d + "/log", *options,
+        self.process = Server.serve(d, "--store", d + "/store", "--store-mode", "cache", *listeners,
+                                    "--log-file", d + "/log", *options,
                                     preexec_fn=self.container.enter)
         self.stack.callback(self.process.end)
 
