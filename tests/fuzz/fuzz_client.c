@@ -68,7 +68,6 @@ static void start_blocking(struct goblin_client *client, bool range)
         .attempt = {.path = "/", .request = {empty, sizeof(empty)}},
         .response_type = range ? &goblin__v1__range_response__descriptor
                                : &goblin__v1__renew_response__descriptor,
-        .may_be_unsupported = true,
         .done = on_blocking,
     };
     GB_ASSERT(gb_retry_start(client, &call) == GOBLIN_OK);
