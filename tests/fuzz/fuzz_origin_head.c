@@ -145,6 +145,11 @@ static void check_client(struct gb_http_text name, struct gb_http_text value)
     GB_ASSERT(gb_origin_client_has_cookie(name, name));
     GB_ASSERT(gb_origin_site_len(value) <= value.len);
     GB_ASSERT(!gb_origin_site_is_named_by(name) || name.len <= 32);
+    struct gb_http_text listed;
+    for (unsigned set = gb_origin_site_headers_in(value);
+         gb_origin_site_next_header(&set, &listed);) {
+        GB_ASSERT(gb_origin_site_is_named_by(listed) && listed.len <= value.len);
+    }
     int64_t site = gb_origin_site_write(name.len % 2 == 0, value, key);
     if (site >= 0) {
         key[site] = '/';

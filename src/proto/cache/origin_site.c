@@ -61,12 +61,43 @@ size_t gb_origin_site_switch(char *key, size_t len)
     return len + 1;
 }
 
+static const char *const site_headers[] = {
+    "Forwarded",         "X-Forwarded-Host",   "X-Forwarded-Port",       "X-Forwarded-Prefix",
+    "X-Forwarded-Proto", "X-Forwarded-Scheme", "X-Forwarded-Ssl",        "X-Original-URL",
+    "X-Rewrite-URL",     "X-HTTP-Method",      "X-HTTP-Method-Override", "X-Method-Override"};
+
+/* Returns the set that has only the header `name`, or the empty set. */
+static unsigned find_header(struct gb_http_text name)
+{
+    for (size_t i = 0; i < GB_ARRAY_LEN(site_headers); i++) {
+        if (gb_http_text_same_name(name, gb_http_text_of(site_headers[i]))) {
+            return 1u << i;
+        }
+    }
+    return 0;
+}
+
+unsigned gb_origin_site_headers_in(struct gb_http_text vary)
+{
+    unsigned set = 0;
+    for (struct gb_http_text name; gb_http_text_next(&vary, &name);) {
+        set |= find_header(name);
+    }
+    return set;
+}
+
+bool gb_origin_site_next_header(unsigned *set, struct gb_http_text *name)
+{
+    if (*set == 0) {
+        return false;
+    }
+    *name = gb_http_text_of(site_headers[__builtin_ctz(*set)]);
+    *set &= *set - 1;
+    return true;
+}
+
 bool gb_origin_site_is_named_by(struct gb_http_text header)
 {
-    static const char *const names[] = {
-        "Forwarded",         "X-Forwarded-Host",   "X-Forwarded-Port",       "X-Forwarded-Prefix",
-        "X-Forwarded-Proto", "X-Forwarded-Scheme", "X-Forwarded-Ssl",        "X-Original-URL",
-        "X-Rewrite-URL",     "X-HTTP-Method",      "X-HTTP-Method-Override", "X-Method-Override"};
     char plain[32];
     if (header.len > sizeof(plain)) {
         return false;
@@ -79,11 +110,5 @@ bool gb_origin_site_is_named_by(struct gb_http_text header)
             plain[i] = lower;
         }
     }
-    for (size_t i = 0; i < GB_ARRAY_LEN(names); i++) {
-        if (gb_http_text_same_name((struct gb_http_text){plain, header.len},
-                                   gb_http_text_of(names[i]))) {
-            return true;
-        }
-    }
-    return false;
+    return find_header((struct gb_http_text){plain, header.len}) != 0;
 }

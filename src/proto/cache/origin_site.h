@@ -27,4 +27,10 @@ size_t gb_origin_site_switch(char *key, size_t len);
  * request header. They do not list it in Vary. Its name has at most 32 bytes. */
 bool gb_origin_site_is_named_by(struct gb_http_text header);
 
+/* Returns the set of such headers in the Vary list `vary`, in their usual spelling. */
+unsigned gb_origin_site_headers_in(struct gb_http_text vary);
+
+/* Takes a header out of a set. Returns false if the set is empty. */
+bool gb_origin_site_next_header(unsigned *set, struct gb_http_text *name);
+
 #endif

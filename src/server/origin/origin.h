@@ -159,6 +159,7 @@ struct gb_origin_fetch_args {
     bool unstored;
     bool authorized; /* `lines` identify the client */
     bool with_cookie;
+    unsigned site_headers; /* the set (origin_site.h) that the variants of `base` vary by */
     enum gb_origin_old_use old_use;
     enum gb_origin_purpose purpose;
     enum gb_origin_role role;

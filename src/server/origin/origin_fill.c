@@ -64,6 +64,7 @@ static int copy_request(struct gb_origin_request *request, const struct gb_origi
         .purpose = args->purpose,
         .authorized = args->authorized,
         .with_cookie = args->with_cookie,
+        .site_headers = args->site_headers,
     };
     request->key = append(&end, args->key.data, args->key.len);
     request->base = append(&end, args->base.data, args->base.len);

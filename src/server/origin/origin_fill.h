@@ -51,6 +51,7 @@ struct gb_origin_request {
     enum gb_origin_conditions conditions;
     bool authorized;
     bool with_cookie;
+    unsigned site_headers;
     int64_t sent_s;
     uint64_t epoch;            /* gb_origin_epoch of `base` before the request was sent */
     uint64_t arriving_version; /* see gb_origin_claim_note_version; 0: none */

@@ -76,12 +76,6 @@ static bool is_listed(struct gb_http_text list, struct gb_http_text name)
     return false;
 }
 
-bool gb_origin_match_varies_by(struct gb_http_text lines, struct gb_http_text name)
-{
-    char buffer[GB_ORIGIN_VARY_MAX];
-    return is_listed(join_values(lines, GB_HTTP_TEXT("Vary"), buffer, sizeof(buffer)), name);
-}
-
 /* Returns whether the response belongs to the stored variant. Its Vary may name only headers that
  * also select the stored variant, and the request must have that variant's values for them. */
 static bool has_same_variant(const struct gb_origin_part *part, struct gb_http_text response)

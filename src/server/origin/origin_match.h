@@ -65,7 +65,4 @@ enum gb_origin_match_result gb_origin_match_status(int status);
 /* Returns the Content-Encoding in these headers; empty if there is none or it is "identity". */
 struct gb_http_text gb_origin_match_encoding(struct gb_http_text lines);
 
-/* Returns whether the Vary in the response headers `lines` lists `name`. */
-bool gb_origin_match_varies_by(struct gb_http_text lines, struct gb_http_text name);
-
 #endif

@@ -290,8 +290,21 @@ static bool append_line(struct gb_origin_fill *fill, const char *bytes, size_t l
     return true;
 }
 
+static bool vary_by(struct gb_origin_fill *fill, struct gb_http_text name, bool keeps_vary)
+{
+    const struct gb_http_text lines = {fill->response.bytes, fill->response.len};
+    if (gb_origin_head_varies_by(keeps_vary ? fill->request.old.lines : lines, name)) {
+        return true;
+    }
+    char line[48];
+    const size_t len =
+        (size_t)snprintf(line, sizeof(line), "Vary: %.*s\r\n", (int)name.len, name.at);
+    return gb_origin_head_reservation_add_line(fill, len) && append_line(fill, line, len);
+}
+
 /* Makes a response vary by the headers with which its client has named the site, so that a forged
- * one changes no other client's page. Returns false if the headers no longer fit. */
+ * one changes no other client's page. It also varies by those of the key's other variants, which it
+ * would otherwise replace. Returns false if the headers no longer fit. */
 static bool vary_by_site_headers(struct gb_origin_fill *fill, int status)
 {
     const struct gb_origin_options *options = &fill->origin->options;
@@ -306,24 +319,21 @@ static bool vary_by_site_headers(struct gb_origin_fill *fill, int status)
     if (keeps_vary && fill->request.conditions != GB_ORIGIN_CONDITIONS_STORED) {
         return true; /* the 304 is for the client's own copy */
     }
-    struct gb_http_text rest = fill->request.lines;
+    bool fits = true;
     struct gb_http_text name;
     struct gb_http_text value;
-    while (gb_origin_head_next(&rest, &name, &value)) {
-        if (!gb_origin_site_is_named_by(name) ||
-            (gb_origin_writes_scheme(options) &&
-             gb_http_text_same_name(name, GB_HTTP_TEXT("X-Forwarded-Proto"))) ||
-            (keeps_vary && gb_origin_head_varies_by(fill->request.old.lines, name))) {
-            continue;
-        }
-        char line[48];
-        const size_t len =
-            (size_t)snprintf(line, sizeof(line), "Vary: %.*s\r\n", (int)name.len, name.at);
-        if (!gb_origin_head_reservation_add_line(fill, len) || !append_line(fill, line, len)) {
-            return false;
+    for (unsigned set = fill->request.site_headers; gb_origin_site_next_header(&set, &name);) {
+        fits = fits && vary_by(fill, name, keeps_vary);
+    }
+    for (struct gb_http_text rest = fill->request.lines;
+         gb_origin_head_next(&rest, &name, &value);) {
+        const bool is_in_key = options->preserve_host &&
+                               gb_http_text_same_name(name, GB_HTTP_TEXT("X-Forwarded-Proto"));
+        if (gb_origin_site_is_named_by(name) && !is_in_key) {
+            fits = fits && vary_by(fill, name, keeps_vary);
         }
     }
-    return true;
+    return fits;
 }
 
 /* Collects the response's headers, one line per call (CURLOPT_HEADERFUNCTION). libcurl also passes

@@ -29,6 +29,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "proto/cache/origin_site.h"
 #include "proto/cache/origin_url.h"
 #include "server/http/proxy/http_reuse.h"
 #include "server/loop/context.h"
@@ -208,6 +209,7 @@ static enum gb_http_outcome choose_variant(struct gb_http_conn *conn, struct gb_
         return gb_http_respond_error(conn, rc);
     }
     request->key_len = origin->base_len;
+    origin->site_headers = gb_origin_site_headers_in(vary);
     if (!gb_origin_select_variant(vary, origin->headers.lines, old, &origin->variant)) {
         gb_http_origin_restrict(origin, GB_HTTP_CACHE_UNSHARED);
         return handle_miss(conn);

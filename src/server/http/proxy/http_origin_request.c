@@ -297,6 +297,7 @@ int gb_http_origin_fetch(struct gb_http_conn *conn, struct gb_origin_fetch_args 
     args->path = origin->path;
     args->lines = args->lines.at != NULL ? args->lines : origin->headers.lines;
     args->extra = origin->headers.extra;
+    args->site_headers = origin->site_headers;
     if (conn->login != NULL && conn->request.s3 == NULL) {
         args->login = conn->login;
         args->unshared = args->unstored = true;

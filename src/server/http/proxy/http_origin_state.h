@@ -129,7 +129,8 @@ struct gb_http_origin {
     enum gb_http_cache_use use;
     enum gb_http_origin_scope scope;
     enum gb_http_paging paging;
-    unsigned restarts; /* how often the request has started over */
+    unsigned restarts;     /* how often the request has started over */
+    unsigned site_headers; /* the set (origin_site.h) in the Vary that selected the variant */
     struct gb_http_origin_stored stored;
     struct gb_http_origin_apart_state apart;
     /* The request's place in the fill that it reads or waits for; NULL: none. */

@@ -89,7 +89,7 @@ static char *omit_accept_encoding(const struct gb_http_conn *conn, struct goblin
     gb_origin_kept_read(&record, meta.data, meta.len, 0);
     if (gb_origin_head_find(lines, header).at == NULL || !gb_http_page_fills_are_allowed(conn) ||
         gb_origin_match_encoding(record.lines).len > 0 ||
-        gb_origin_match_varies_by(record.lines, header)) {
+        gb_origin_head_varies_by(record.lines, header)) {
         return NULL;
     }
     char *copy = strndup(lines.at, lines.len);

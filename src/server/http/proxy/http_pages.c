@@ -87,7 +87,7 @@ bool gb_http_pages_accepts_encoding(const struct gb_http_conn *conn, struct gb_h
 {
     const struct gb_http_text header = GB_HTTP_TEXT("Accept-Encoding");
     const struct gb_http_text encoding = gb_origin_match_encoding(lines);
-    if (encoding.len == 0 || gb_origin_match_varies_by(lines, header)) {
+    if (encoding.len == 0 || gb_origin_head_varies_by(lines, header)) {
         return true;
     }
     struct gb_http_text accepted = gb_http_parse_find(conn->request.head, header);

@@ -89,7 +89,25 @@ class Headers(Front):
                 self.assertEqual(self.send("/" + name).body, b"none")
                 self.await_stored("/" + name)
 
-    def test_nor_does_its_validation_of_that_page(self):
+    def test_a_request_without_the_header_leaves_the_sites_apart(self):
+        for number, vary in enumerate(([], ["Vary: Accept-Language"], ["Vary: X-Forwarded-Host"])):
+            self.echo("X-Forwarded-Host", *vary)
+            target, before = f"/sites/{number}", len(self.seen)
+            for site in ("a", None, "b") * 2:
+                lines = [("X-Forwarded-Host", site)] if site else []
+                self.assertEqual(self.send(target, *lines).body.decode(), site or "none")
+                self.await_stored(target, *lines)
+            self.assertEqual(len(self.seen) - before, 3)
+
+    def test_a_trusted_proxy_keeps_the_schemes_apart(self):
+        self.stop()
+        self.start("--trusted-proxy", "127.0.0.1")
+        self.echo("X-Forwarded-Proto")
+        for scheme in "http", "https", "http":
+            self.assertEqual(self.send("/scheme", ("X-Forwarded-Proto", scheme)).body.decode(), scheme)
+            self.await_stored("/scheme", ("X-Forwarded-Proto", scheme))
+
+    def test_a_forged_validation_changes_no_other_clients_page(self):
         self.script(lambda o: o.reply(b"", 'ETag: "1"', f"Link: <//{o.headers['X-Forwarded-Host']}/app.js>",
                                       status=304 if o.headers["If-None-Match"] else 200))
         self.send("/linked")

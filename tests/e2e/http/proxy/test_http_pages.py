@@ -119,6 +119,12 @@ class Pages(Paged):
                 only = {"Range": f"bytes={page * MIB}-{page * MIB}", "Cache-Control": "only-if-cached"}
                 self.assertEqual(self.ask(self.path + str(number), only).status, 504, line)
 
+    def test_a_client_behind_a_front_completes_the_pages_of_a_direct_one(self):
+        self.size = 30 * MIB
+        self.read(0, 9 * MIB)
+        self.read(0, self.size, **{"X-Forwarded-Proto": "https"})
+        self.read(0, self.size)
+
     def test_a_304_of_another_version_renews_nothing(self):
         self.intercept = lambda o, _: o.headers["If-None-Match"] and [o.head(304, None, f'ETag: "{self.version}"')]
         for self.size in 100, 100 * MIB:
