@@ -33,11 +33,13 @@ static int64_t parse_seconds(struct gb_http_text text)
     return (int64_t)gb_min(value, (uint64_t)GB_CACHE_CONTROL_AGE_MAX);
 }
 
-/* Sets a duration unless it is set already: the first occurrence counts (4.2.1). */
+/* Sets a duration. Of two, the shorter counts: a web server may add a lifetime to every response,
+ * also to one that the application has given max-age=0. */
 static void set_seconds(int64_t *field, struct gb_http_text value)
 {
-    if (*field == GB_CACHE_CONTROL_ABSENT) {
-        *field = parse_seconds(value);
+    const int64_t seconds = parse_seconds(value);
+    if (*field == GB_CACHE_CONTROL_ABSENT || seconds < *field) {
+        *field = seconds;
     }
 }
 

@@ -6,7 +6,7 @@
  *
  * Malformed fields get the cautious interpretation: a directive's seconds are 0 if they are not a
  * number, an invalid Vary counts as `*`, and an invalid Expires is in the past. If a directive
- * appears twice, the first counts. Directives that contradict each other all apply.
+ * with seconds appears twice, the shorter counts. Directives that contradict each other all apply.
  *
  * The origin may check a credential that the cache cannot recognize, such as a key in a header of
  * its own. So only the origin or the operator can permit reuse. No lifetime is guessed (4.2.2), and

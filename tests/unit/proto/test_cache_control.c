@@ -95,6 +95,8 @@ static void lines__add_up(void **state)
     gb_cache_control_add(&control, GB_HTTP_TEXT("no-cache, max-age=9"));
     assert_true(control.no_cache);
     assert_true(control.max_age_s == 5);
+    gb_cache_control_add(&control, GB_HTTP_TEXT("max-age=0"));
+    assert_true(control.max_age_s == 0);
 }
 
 static void ages__saturate_and_bad_ones_are_none(void **state)
