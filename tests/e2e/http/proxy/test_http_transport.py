@@ -128,19 +128,19 @@ def exchange(port, data):
 
 class Store(Servers):
     def test_odd_requests(self):
-        port = self.serve("store", "--http", "127.0.0.1:0").ports["http"]
+        port = self.serve("store", "--http", "127.0.0.1:0", "--open", "http").ports["http"]
         exchange(port, put(b"Content-Length: 1") + LAST)
         for data, *expected in UNCHANGED + CORRECTED:
             with self.subTest(data[:90]):
                 self.assertEqual(statuses(exchange(port, data + LAST)), expected)
 
     def test_a_refusal_reaches_a_client_that_sends_its_whole_body_first(self):
-        port = self.serve("store", "--http", "127.0.0.1:0", "--max-value", "1M").ports["http"]
+        port = self.serve("store", "--http", "127.0.0.1:0", "--open", "http", "--max-value", "1M").ports["http"]
         data = put(b"Content-Length: 8000000", body=bytes(8000000))
         self.assertEqual(statuses(exchange(port, data)), [413])
 
     def test_a_value_that_can_never_fit_gets_no_100_continue(self):
-        port = self.serve("store", "--http", "127.0.0.1:0", "--store-size", "64M").ports["http"]
+        port = self.serve("store", "--http", "127.0.0.1:0", "--open", "http", "--store-size", "64M").ports["http"]
         for mib, status in (24, 100), (33, 413), (40, 413), (70, 413):
             with self.subTest(mib), connect(port) as client:
                 client.sendall(put(b"Content-Length: %d" % (mib << 20), b"Expect: 100-continue", body=b""))
@@ -149,7 +149,7 @@ class Store(Servers):
     def test_a_refusal_in_the_middle_of_a_long_body_is_sent_at_once(self):
         piece = b"100000\r\n" + bytes(0x100000) + b"\r\n"
         for limit, status, pieces in ("1M", 413, 2), ("1G", 413, 160):
-            port = self.serve(limit, "--http", "127.0.0.1:0", "--store-mode", "store",
+            port = self.serve(limit, "--http", "127.0.0.1:0", "--open", "http", "--store-mode", "store",
                               "--max-value", limit).ports["http"]
             with connect(port) as client:
                 client.sendall(chunked(b""))
@@ -160,18 +160,18 @@ class Store(Servers):
             self.assertEqual(statuses(exchange(port, get(b"Connection: close"))), [404])
 
     def test_a_refused_head_request_gets_no_body(self):
-        port = self.serve("store", "--http", "127.0.0.1:0").ports["http"]
+        port = self.serve("store", "--http", "127.0.0.1:0", "--open", "http").ports["http"]
         self.assertRegex(exchange(port, request(b"HEAD /k HTTP/1.1", b"Bad")), rb"(?s)^HTTP/1.1 400.*\r\n\r\n\Z")
 
     def test_blank_lines_do_not_keep_a_connection(self):
-        port = self.serve("store", "--http", "127.0.0.1:0", "--request-timeout", "1s").ports["http"]
+        port = self.serve("store", "--http", "127.0.0.1:0", "--open", "http", "--request-timeout", "1s").ports["http"]
         with connect(port) as client, self.assertRaises(ConnectionError):
             for _ in range(1200):
                 client.sendall(b"\r\n")
                 time.sleep(0.05)
 
     def test_late_input_does_not_cut_the_last_response(self):
-        server = self.serve("store", "--http", "127.0.0.1:0")
+        server = self.serve("store", "--http", "127.0.0.1:0", "--open", "http")
         port, value = server.ports["http"], b"v" * 1000000
         exchange(port, put(b"Content-Length: 1000000", body=value) + LAST)
         for fields in [b"Connection: close"], []:
