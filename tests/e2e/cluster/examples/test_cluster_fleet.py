@@ -73,7 +73,7 @@ def routers(clusters):
 
 
 def start_cluster(name):
-    nodes = [Node(program, n, f'{work}/{name}-{n}').configure(ports, election_timeout='1s')
+    nodes = [Node(program, n, f'{work}/{name}-{n}').configure(ports, election_timeout='1s', open='http')
              for n in (1, 2, 3)]
     for node in nodes:
         node.init('--size', '128M', *(f'--member={n.id}={n.at("peer-listen")}' for n in nodes))
@@ -201,7 +201,7 @@ def move(clusters, count):
     for number in range(count):
         subprocess.run(['bash', 'collect', str(number), str(count), '128M', 'new.backup', *backups],
                        check=True, timeout=PATIENCE_S)
-        node = Node(program, 1, f'{work}/new{number}').configure(ports)
+        node = Node(program, 1, f'{work}/new{number}').configure(ports, open='http')
         program.run('cluster', 'restore', 'new.backup', node.dir, f'1={node.at("peer-listen")}',
                     '--size', '128M', '--memory', '128M')
         node.start()

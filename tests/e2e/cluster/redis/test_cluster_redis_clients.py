@@ -119,7 +119,7 @@ def through_failovers(program, work, lines, listener='redis', variables={}, **op
 
 
 def through_map_changes(work, lines):
-    with new_fleet(work, 4, '--auth-file', f'{work}/passwords') as fleet:
+    with new_fleet(work, 4, '--auth-file', f'{work}/passwords', '--open', 'http') as fleet:
         def start(cache):
             cache.start()
             assert cache.redis('AUTH', PASSWORD) == 'OK'

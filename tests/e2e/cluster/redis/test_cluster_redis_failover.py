@@ -226,7 +226,7 @@ def addresses_are_announced(program, work):
     cases = [(['--redis', node.at('redis'), '--redis-announce', '[::1]:7'], [b'::1', b'7']),
              (['--redis', node.at('redis'), '--redis-announce', 'shop:7/8'], [b'shop', b'7'])]
     if len(socket.if_nameindex()) == 1:  # only loopback, as in a namespace
-        cases.append((['--redis', b':' + port], [b'localhost', port]))
+        cases.append((['--redis', b':' + port, '--open', 'redis'], [b'localhost', port]))
     for options, address in cases:
         node.start(*options)
         expect(until('an address', lambda: connect(node)('SENTINEL', 'GET-MASTER-ADDR-BY-NAME', 'mymaster')), address)
